@@ -10,8 +10,8 @@ mod tiers;
 
 use crate::earlier;
 use anyhow::{Context, Result, bail, ensure};
-use outcome::Outcome;
-use program::{Launcher, Program};
+use outcome::TestResults;
+use program::{Launcher, TestProgram};
 use std::path::Path;
 use std::process::ExitCode;
 use tiers::Tier;
@@ -38,8 +38,8 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
 }
 
 /// Builds all test programs and runs the tests of `tier` in each. Returns the programs too.
-fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(Outcome, Vec<Program>)> {
-    let run = |program: &Program| -> Result<Outcome> {
+fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(TestResults, Vec<TestProgram>)> {
+    let run = |program: &TestProgram| -> Result<TestResults> {
         let names = tier.select(&program.name, program.list()?.ordinary)?;
         launcher.run_together(program, &names)
     };
@@ -50,7 +50,7 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(Outcome, Ve
         let finished: Vec<_> = running.into_iter().map(|(program, thread)| (program, thread.join())).collect();
         built.map(|()| finished)
     })?;
-    let (mut outcome, mut programs) = (Outcome::default(), Vec::new());
+    let (mut outcome, mut programs) = (TestResults::default(), Vec::new());
     for (program, result) in finished {
         outcome
             .add(result.unwrap_or_else(|_| bail!("the test thread panicked")).with_context(|| program.name.clone())?);
@@ -61,7 +61,7 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(Outcome, Ve
 }
 
 /// The released versions are built while the other tests run, and paired with today's afterwards.
-fn run_full_tier(root: &Path, launcher: Launcher) -> Result<Outcome> {
+fn run_full_tier(root: &Path, launcher: Launcher) -> Result<TestResults> {
     let launcher = launcher.with(("EVERY_SEED", "1".to_owned()));
     let (tested, released) = std::thread::scope(|scope| {
         let released = scope.spawn(|| released_programs(root));
@@ -84,8 +84,8 @@ fn released_programs(root: &Path) -> Result<(&'static str, String)> {
 }
 
 /// Runs the tests that are marked `#[ignore = "make TARGET"]` for one of `targets`, side by side.
-fn run_ignored(programs: &[Program], launcher: &Launcher, targets: &[&str]) -> Result<Outcome> {
-    let mut outcome = Outcome::default();
+fn run_ignored(programs: &[TestProgram], launcher: &Launcher, targets: &[&str]) -> Result<TestResults> {
+    let mut outcome = TestResults::default();
     for program in programs {
         outcome.add(launcher.run_together(program, &program.ignored_for(targets)?)?);
     }
@@ -93,9 +93,9 @@ fn run_ignored(programs: &[Program], launcher: &Launcher, targets: &[&str]) -> R
 }
 
 /// Runs the tests of a long-running target one at a time. They print figures and progress, so their output is shown as it comes.
-fn run_long_tests(programs: &[Program], launcher: &Launcher, target: &str) -> Result<Outcome> {
+fn run_long_tests(programs: &[TestProgram], launcher: &Launcher, target: &str) -> Result<TestResults> {
     let filter = std::env::var("ONLY").unwrap_or_default();
-    let mut outcome = Outcome::default();
+    let mut outcome = TestResults::default();
     for program in programs {
         for name in program.ignored_for(&[target])?.iter().filter(|name| name.contains(&filter)) {
             outcome.add(launcher.run_alone(program, name)?);

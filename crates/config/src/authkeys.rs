@@ -13,8 +13,8 @@ use std::fmt;
 use zeroize::Zeroizing;
 
 pub(crate) use lines::{MAKE_KEY, parse};
-pub use protection::{KeyName, Protection};
-pub use rotation::{Rotation, RotationError};
+pub use protection::{KeyName, KeySummary};
+pub use rotation::{KeyRotation, RotationError};
 
 /// The parsed contents of authkeys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct AuthKeys {
     /// The number of the signing key; always present in `keys`.
     pub active: u8,
     /// The keys in file order. Their numbers are unique.
-    pub keys: Vec<Key>,
+    pub keys: Vec<AuthKey>,
     /// `#@ accept N`: keys that are accepted even though they are weaker than the signing key.
     pub accept: Vec<u8>,
     /// `#@ next N`: the new key of a rotation in progress; always present in `keys`.
@@ -31,25 +31,25 @@ pub struct AuthKeys {
 
 /// A numbered authentication key.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Key {
+pub struct AuthKey {
     /// The key number, 0 to 15.
     pub index: u8,
-    pub method: Method,
+    pub method: AuthMethod,
     pub(crate) secret: Zeroizing<Vec<u8>>,
 }
 
-impl Key {
+impl AuthKey {
     /// Creates a key from random bytes. `sealed` uses all 32, `sha1` and `md5` use 20 as in Heartbeat's manuals, and
     /// `crc` uses none.
-    pub fn drawn(index: u8, method: Method, random: &[u8; 32]) -> Key {
+    pub fn from_random(index: u8, method: AuthMethod, random: &[u8; 32]) -> AuthKey {
         let length = match method {
-            Method::Crc => 0,
-            Method::Md5 | Method::Sha1 => 20,
-            Method::Sealed => 32,
+            AuthMethod::Crc => 0,
+            AuthMethod::Md5 | AuthMethod::Sha1 => 20,
+            AuthMethod::Sealed => 32,
         };
         let digits = random.iter().take(length).flat_map(|byte| [byte >> 4, byte & 0xf]);
         let secret = digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect();
-        Key { index, method, secret: Zeroizing::new(secret) }
+        AuthKey { index, method, secret: Zeroizing::new(secret) }
     }
 
     /// Returns the key's line for authkeys, including the secret and the newline.
@@ -64,7 +64,7 @@ impl Key {
     }
 }
 
-impl fmt::Debug for Key {
+impl fmt::Debug for AuthKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({} {} ***)", self.index, self.method)
     }
@@ -73,7 +73,7 @@ impl fmt::Debug for Key {
 /// The method used to authenticate frames.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Method {
+pub enum AuthMethod {
     /// A checksum, which detects corruption but authenticates nothing.
     Crc,
     Md5,
@@ -82,33 +82,33 @@ pub enum Method {
     Sealed,
 }
 
-impl Method {
+impl AuthMethod {
     /// Compares the strength of two methods. Keys weaker than the signing key are rejected by default, because a
     /// forgotten line would otherwise defeat the stronger key.
-    pub(crate) fn is_weaker_than(self, other: Method) -> bool {
+    pub(crate) fn is_weaker_than(self, other: AuthMethod) -> bool {
         let strength = |method| match method {
-            Method::Crc => 0,
-            Method::Md5 | Method::Sha1 => 1,
-            Method::Sealed => 2,
+            AuthMethod::Crc => 0,
+            AuthMethod::Md5 | AuthMethod::Sha1 => 1,
+            AuthMethod::Sealed => 2,
         };
         strength(self) < strength(other)
     }
 }
 
-impl fmt::Display for Method {
+impl fmt::Display for AuthMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Method::Crc => "crc",
-            Method::Md5 => "md5",
-            Method::Sha1 => "sha1",
-            Method::Sealed => "sealed",
+            AuthMethod::Crc => "crc",
+            AuthMethod::Md5 => "md5",
+            AuthMethod::Sha1 => "sha1",
+            AuthMethod::Sealed => "sealed",
         })
     }
 }
 
 impl AuthKeys {
     /// Returns the signing key.
-    pub fn active_key(&self) -> Option<&Key> {
+    pub fn active_key(&self) -> Option<&AuthKey> {
         self.keys.iter().find(|key| key.index == self.active)
     }
 }

@@ -1,10 +1,10 @@
 //! Maps between group keys and the names that users use: `#@ name=shop`, an address or a service.
 
-use crate::{Group, ResourceKind};
+use crate::{ResourceGroup, ResourceKind};
 use std::collections::BTreeMap;
 
 /// Maps each address and lower-case service name to its group's key. Resources in more than one group are omitted.
-pub(crate) fn by_resource(groups: &[Group]) -> BTreeMap<String, String> {
+pub(crate) fn by_resource(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
     let mut found: BTreeMap<String, Option<&str>> = BTreeMap::new();
     for group in groups {
         for resource in &group.resources {
@@ -20,11 +20,11 @@ pub(crate) fn by_resource(groups: &[Group]) -> BTreeMap<String, String> {
 }
 
 /// Maps every lower-case name that commands accept for a group to that group's key.
-pub fn called(groups: &[Group]) -> BTreeMap<String, String> {
+pub fn group_aliases(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
     let mut called = by_resource(groups);
     // Handlers such as `outdate-peer` identify a replica by its name and arguments.
     for group in groups {
-        let copies = group.resources.iter().filter(|resource| resource.copy.is_some());
+        let copies = group.resources.iter().filter(|resource| resource.replica_script.is_some());
         called.extend(copies.map(|copy| (copy.word.to_lowercase(), group.key.clone())));
     }
     // Later entries win: a group name overrides another group's resource, and an exact name overrides a lower-cased
@@ -36,9 +36,9 @@ pub fn called(groups: &[Group]) -> BTreeMap<String, String> {
 
 /// Maps each group key to its display name: the configured name, else an address unique to the group, else the key.
 /// Commands accept the display name.
-pub fn labels(groups: &[Group]) -> BTreeMap<String, String> {
-    let called = called(groups);
-    let label = |group: &Group| {
+pub fn labels(groups: &[ResourceGroup]) -> BTreeMap<String, String> {
+    let called = group_aliases(groups);
+    let label = |group: &ResourceGroup| {
         let mut addresses = group.resources.iter().filter_map(|resource| Some(resource.address()?.ip.to_string()));
         let own = addresses.find(|address| called.get(address) == Some(&group.key));
         group.name.clone().or(own).unwrap_or_else(|| group.key.clone())
@@ -48,8 +48,8 @@ pub fn labels(groups: &[Group]) -> BTreeMap<String, String> {
 
 /// Maps each group key to its service names, omitting groups without services. Arguments are dropped: they may be
 /// secret.
-pub fn service_names(groups: &[Group]) -> BTreeMap<String, Vec<String>> {
-    let of = |group: &Group| {
+pub fn service_names(groups: &[ResourceGroup]) -> BTreeMap<String, Vec<String>> {
+    let of = |group: &ResourceGroup| {
         let services =
             group.resources.iter().filter(|it| !matches!(it.kind, ResourceKind::Address | ResourceKind::MailTo));
         let names: Vec<String> = services.filter_map(|it| it.word.split("::").next()).map(str::to_owned).collect();

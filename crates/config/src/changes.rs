@@ -1,28 +1,28 @@
 //! Computes which resources to stop and start when a group's definition changes. Unchanged resources keep running.
 
-use crate::{Group, Resource, ResourceKind};
+use crate::{Resource, ResourceGroup, ResourceKind};
 
 /// The difference between two versions of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Changes {
+pub struct ResourceChanges {
     /// The resources to stop, in the order of the old definition.
-    pub ended: Vec<Ended>,
+    pub ended: Vec<StoppedResource>,
     /// The added resources, in the order of the new definition.
     pub new: Vec<Resource>,
 }
 
 /// A resource that must be stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ended {
+pub struct StoppedResource {
     pub resource: Resource,
     /// Set if the resource is restarted rather than removed. Names the added or removed service that precedes it in the
     /// group, and on which it may depend.
-    pub again: Option<String>,
+    pub restart_cause: Option<String>,
 }
 
-impl Changes {
+impl ResourceChanges {
     /// Compares the old and new resources of a group.
-    pub fn between(before: &[Resource], after: &[Resource]) -> Changes {
+    pub fn between(before: &[Resource], after: &[Resource]) -> ResourceChanges {
         // For each new resource, its index in the old definition.
         let mut known: Vec<Option<usize>> = Vec::new();
         for resource in after {
@@ -34,18 +34,18 @@ impl Changes {
         let mut ended = Vec::new();
         for (at, resource) in before.iter().enumerate() {
             let Some(place) = stays(at) else {
-                ended.push(Ended { resource: resource.clone(), again: None });
+                ended.push(StoppedResource { resource: resource.clone(), restart_cause: None });
                 continue;
             };
             let new = after.iter().zip(&known).take(place).find(|(left, known)| known.is_none() && is_service(left));
             let gone = before.iter().enumerate().take(at).find(|(at, left)| stays(*at).is_none() && is_service(left));
             let cause = new.map(|(left, _)| left).or(gone.map(|(_, left)| left)).filter(|_| is_service(resource));
             if let Some(cause) = cause {
-                ended.push(Ended { resource: resource.clone(), again: Some(cause.word.clone()) });
+                ended.push(StoppedResource { resource: resource.clone(), restart_cause: Some(cause.word.clone()) });
             }
         }
         let new = after.iter().zip(&known).filter(|(_, known)| known.is_none()).map(|(new, _)| new.clone()).collect();
-        Changes { ended, new }
+        ResourceChanges { ended, new }
     }
 
     /// Returns whether nothing needs to be stopped or started.
@@ -54,11 +54,11 @@ impl Changes {
     }
 }
 
-impl Group {
+impl ResourceGroup {
     /// Finds the previous version of this group: by ID, or by a shared address if its first resource has changed.
-    pub fn earlier<'a>(&self, before: &'a [Group]) -> Option<&'a Group> {
-        let shares = |group: &&Group| {
-            let addresses = |group: &Group| {
+    pub fn earlier<'a>(&self, before: &'a [ResourceGroup]) -> Option<&'a ResourceGroup> {
+        let shares = |group: &&ResourceGroup| {
+            let addresses = |group: &ResourceGroup| {
                 group.resources.iter().filter_map(Resource::address).map(|spec| spec.ip).collect::<Vec<_>>()
             };
             let theirs = addresses(group);
@@ -86,7 +86,7 @@ fn is_same(before: &Resource, after: &Resource) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Watching;
+    use crate::ServiceOptions;
 
     /// Builds a group. Words that start with a digit are addresses; all others are scripts.
     fn line(text: &str) -> Vec<Resource> {
@@ -96,14 +96,20 @@ mod tests {
                 Some('0'..='9') => (ResourceKind::Address, vec![word.to_owned()]),
                 _ => (ResourceKind::ResourceD { path: word.split("::").next().unwrap_or_default().into() }, arguments),
             };
-            Resource { word: word.to_owned(), kind, arguments, watching: Watching::default(), copy: None }
+            Resource {
+                word: word.to_owned(),
+                kind,
+                arguments,
+                watching: ServiceOptions::default(),
+                replica_script: None,
+            }
         };
         text.split_whitespace().map(resource).collect()
     }
 
     fn between(before: &str, after: &str) -> String {
-        let changes = Changes::between(&line(before), &line(after));
-        let ended = changes.ended.iter().map(|Ended { resource, again }| match again {
+        let changes = ResourceChanges::between(&line(before), &line(after));
+        let ended = changes.ended.iter().map(|StoppedResource { resource, restart_cause: again }| match again {
             None => format!("-{}", resource.word),
             Some(cause) => format!("{}<{cause}", resource.word),
         });
@@ -112,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_differs_is_touched_and_what_may_stand_on_it() {
+    fn only_changed_resources_and_their_dependants_are_touched() {
         for (before, after, expected) in [
             ("10.0.0.100 shop", "10.0.0.100 shop", ""),
             ("10.0.0.100 shop", "10.0.0.100 shop 10.0.0.101", "+10.0.0.101"),

@@ -1,29 +1,30 @@
 //! The validated, fully typed configuration that the daemon runs with.
 
 use crate::AddressSpec;
-use crate::authkeys::Protection;
-use crate::watching::{Check, Watching};
+use crate::authkeys::KeySummary;
+use crate::watching::{CheckSpec, ServiceOptions};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use systole_core::{GroupId, LinkName, NodeName, Settings};
+use systole_core::{ClusterSettings, GroupId, LinkName, NodeName};
 
 /// The whole configuration except the keys. The heart process sends it to the hands process as JSON, so that both use
 /// the same version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configuration {
     /// The settings for the decision core.
-    pub core: Settings,
+    pub core: ClusterSettings,
     /// The links in ha.cf order, matching `core.links` by index and name.
-    pub media: Vec<Medium>,
+    #[serde(rename = "media")]
+    pub links: Vec<LinkConfig>,
     /// Hosts outside the cluster that are pinged; the names equal `core.pings`.
     #[serde(default)]
     pub pings: Vec<PingNode>,
     /// The groups in the order of haresources; ids equal those of `core.groups`.
-    pub groups: Vec<Group>,
-    pub logging: Logging,
-    pub realtime: Realtime,
+    pub groups: Vec<ResourceGroup>,
+    pub logging: LoggingConfig,
+    pub realtime: RealtimeConfig,
     /// `env NAME=VALUE` pairs and directive values, passed to scripts as `HA_NAME`.
     pub environment: Vec<(String, String)>,
     /// The directory the files came from (`HA_DIR`).
@@ -32,19 +33,19 @@ pub struct Configuration {
     pub watchdog: Option<PathBuf>,
     /// A summary of the keys. The secrets stay in the heart process.
     #[serde(default)]
-    pub protection: Option<Protection>,
+    pub protection: Option<KeySummary>,
     /// `#@ profile`: the preset for timeouts that are not set explicitly.
     #[serde(default)]
-    pub profile: Option<crate::profile::Profile>,
+    pub profile: Option<crate::profile::TimingProfile>,
     /// `#@ expire`: the kernel removes service addresses unless the heart process keeps refreshing them.
     #[serde(default = "yes")]
     pub expire: bool,
     /// `#@ witness`. For a witness host, the port is always filled in.
     #[serde(default)]
-    pub witness: Option<crate::extension::witness::Witness>,
+    pub witness: Option<crate::extension::witness::WitnessConfig>,
     /// The fence devices that this node uses, in the order they are tried, and those that peers use to fence this node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fences: Vec<crate::Fence>,
+    pub fences: Vec<crate::NodeFence>,
     /// The line numbers of fence devices in ha.cf that are unused because their node is unknown.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub idle_fence_lines: Vec<usize>,
@@ -53,10 +54,10 @@ pub struct Configuration {
     pub web: Vec<SocketAddr>,
     /// `#@ notify`: the recipients of notifications.
     #[serde(default)]
-    pub notify: Vec<crate::extension::notify::Receiver>,
+    pub notify: Vec<crate::extension::notify::NotifyTarget>,
     /// The default service options from ha.cf.
     #[serde(default)]
-    pub watching: Watching,
+    pub watching: ServiceOptions,
 }
 
 fn yes() -> bool {
@@ -82,9 +83,9 @@ impl Configuration {
 
     /// Returns whether all network links are unicast. Only then does a host without a daemon answer on every link with
     /// ICMP "port unreachable"; broadcasts get no such answer.
-    pub fn hears_refusals(&self) -> bool {
-        let unicast = |medium: &Medium| matches!(medium, Medium::Ucast { .. } | Medium::Ucast6 { .. });
-        let mut networks = self.media.iter().filter(|medium| medium.device().is_some()).peekable();
+    pub fn is_unicast_only(&self) -> bool {
+        let unicast = |medium: &LinkConfig| matches!(medium, LinkConfig::Ucast { .. } | LinkConfig::Ucast6 { .. });
+        let mut networks = self.links.iter().filter(|medium| medium.device().is_some()).peekable();
         networks.peek().is_some() && networks.all(unicast)
     }
 }
@@ -105,7 +106,7 @@ pub struct PingNode {
 /// A link that carries heartbeats.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Medium {
+pub enum LinkConfig {
     Bcast {
         device: String,
         port: u16,
@@ -141,49 +142,51 @@ pub enum Medium {
     },
 }
 
-impl Medium {
+impl LinkConfig {
     /// The name Heartbeat gives the link: the device, or the path of the tty.
     pub fn link(&self) -> LinkName {
         LinkName::from(match self {
-            Medium::Bcast { device, .. }
-            | Medium::Mcast { device, .. }
-            | Medium::Mcast6 { device, .. }
-            | Medium::Ucast { device, .. }
-            | Medium::Ucast6 { device, .. } => device.clone(),
-            Medium::Serial { tty, .. } => tty.display().to_string(),
+            LinkConfig::Bcast { device, .. }
+            | LinkConfig::Mcast { device, .. }
+            | LinkConfig::Mcast6 { device, .. }
+            | LinkConfig::Ucast { device, .. }
+            | LinkConfig::Ucast6 { device, .. } => device.clone(),
+            LinkConfig::Serial { tty, .. } => tty.display().to_string(),
         })
     }
 
     /// Returns the network interface, or `None` for a serial link.
     pub fn device(&self) -> Option<&str> {
         match self {
-            Medium::Serial { .. } => None,
-            Medium::Bcast { device, .. }
-            | Medium::Mcast { device, .. }
-            | Medium::Mcast6 { device, .. }
-            | Medium::Ucast { device, .. }
-            | Medium::Ucast6 { device, .. } => Some(device),
+            LinkConfig::Serial { .. } => None,
+            LinkConfig::Bcast { device, .. }
+            | LinkConfig::Mcast { device, .. }
+            | LinkConfig::Mcast6 { device, .. }
+            | LinkConfig::Ucast { device, .. }
+            | LinkConfig::Ucast6 { device, .. } => Some(device),
         }
     }
 }
 
-impl fmt::Display for Medium {
+impl fmt::Display for LinkConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Medium::Bcast { device, port } => write!(f, "broadcast on {device}, port {port}"),
-            Medium::Mcast { device, group, port, .. } => write!(f, "multicast on {device} to {group}, port {port}"),
-            Medium::Mcast6 { device, group, port, .. } => write!(f, "multicast on {device} to {group}, port {port}"),
-            Medium::Ucast { device, host, port } | Medium::Ucast6 { device, host, port } => {
+            LinkConfig::Bcast { device, port } => write!(f, "broadcast on {device}, port {port}"),
+            LinkConfig::Mcast { device, group, port, .. } => write!(f, "multicast on {device} to {group}, port {port}"),
+            LinkConfig::Mcast6 { device, group, port, .. } => {
+                write!(f, "multicast on {device} to {group}, port {port}")
+            }
+            LinkConfig::Ucast { device, host, port } | LinkConfig::Ucast6 { device, host, port } => {
                 write!(f, "unicast on {device} to {host}, port {port}")
             }
-            Medium::Serial { tty, baud } => write!(f, "serial link {} at {baud} baud", tty.display()),
+            LinkConfig::Serial { tty, baud } => write!(f, "serial link {} at {baud} baud", tty.display()),
         }
     }
 }
 
 /// A resource group, defined by one line of haresources.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
+pub struct ResourceGroup {
     pub id: GroupId,
     /// The first resource as written. It identifies the group, as in Heartbeat.
     pub key: String,
@@ -197,7 +200,7 @@ pub struct Group {
     pub resources: Vec<Resource>,
     /// `#@ follow=`: the check that each node runs to find out whether it is the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub follow: Option<Check>,
+    pub follow: Option<CheckSpec>,
 }
 
 /// A resource in a group.
@@ -211,10 +214,11 @@ pub struct Resource {
     pub arguments: Vec<String>,
     /// The options from `#@ RESOURCE: ...` lines.
     #[serde(default)]
-    pub watching: Watching,
+    pub watching: ServiceOptions,
     /// For a replica, the script that implements the verbs `fit`, `alone`, `both` and `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy: Option<PathBuf>,
+    #[serde(rename = "copy")]
+    pub replica_script: Option<PathBuf>,
 }
 
 impl Resource {
@@ -246,7 +250,7 @@ pub enum ResourceKind {
 
 /// The log destinations and debug level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Logging {
+pub struct LoggingConfig {
     /// `logfacility`; `None` for none.
     pub facility: Option<String>,
     pub logfile: Option<PathBuf>,
@@ -269,7 +273,7 @@ pub enum LogTarget {
 
 /// The scheduling settings of the heart process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Realtime {
+pub struct RealtimeConfig {
     /// `realtime`: lock memory and run SCHED_FIFO.
     pub enabled: bool,
     /// `rtprio`.

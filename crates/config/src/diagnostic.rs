@@ -31,7 +31,7 @@ pub enum FileKind {
 
 /// A position in a file, with its source line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Place {
+pub struct SourceLocation {
     /// The line number, starting at 1.
     pub line: usize,
     /// The column in characters, starting at 1.
@@ -46,7 +46,7 @@ pub struct Place {
 
 /// An automatic edit that resolves one diagnostic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fix {
+pub struct SuggestedFix {
     /// Byte ranges and their replacements. They are in file order, do not overlap, and contain no secrets.
     pub edits: Vec<(Range<usize>, String)>,
     /// The assumption behind the fix, reported to the user.
@@ -65,7 +65,7 @@ pub struct Diagnostic {
     pub path: PathBuf,
     /// The position, or `None` if the diagnostic concerns the whole file.
     #[serde(flatten)]
-    pub place: Option<Place>,
+    pub place: Option<SourceLocation>,
     pub message: String,
     /// A short text shown under the highlighted source.
     pub label: String,
@@ -74,7 +74,7 @@ pub struct Diagnostic {
     /// The corrected line or lines.
     pub suggestion: Option<String>,
     #[serde(skip)]
-    pub fix: Option<Fix>,
+    pub fix: Option<SuggestedFix>,
 }
 
 impl Diagnostic {
@@ -128,13 +128,13 @@ impl Diagnostic {
 
 /// A file being parsed. Creates diagnostics that point into its text.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Page<'a> {
+pub(crate) struct SourceText<'a> {
     pub file: FileKind,
     pub path: &'a Path,
     pub text: &'a [u8],
 }
 
-impl Page<'_> {
+impl SourceText<'_> {
     /// Creates a diagnostic at `span`. Do not use this for authkeys, whose lines must be masked.
     pub fn at(
         &self,
@@ -147,7 +147,7 @@ impl Page<'_> {
         Diagnostic { place: Some(place), ..Diagnostic::of_file(severity, code, self.file, self.path, message) }
     }
 
-    /// Like [`Page::at`], but hides the rest of the line after `span`, which may contain a password.
+    /// Like [`SourceText::at`], but hides the rest of the line after `span`, which may contain a password.
     pub fn at_masked(
         &self,
         severity: Severity,
@@ -164,18 +164,18 @@ impl Page<'_> {
     }
 
     /// Locates a span. `show` renders the source line, and must preserve byte offsets up to the end of the span.
-    pub fn place(&self, span: &Range<usize>, show: impl Fn(&[u8]) -> String) -> Place {
+    pub fn place(&self, span: &Range<usize>, show: impl Fn(&[u8]) -> String) -> SourceLocation {
         let before = self.text.get(..span.start).unwrap_or(self.text);
         let number = newlines(before) + 1;
         let start = before.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
-        let nothing = words::Line { start, bytes: b"", carriage_return: false };
+        let nothing = words::SourceLine { start, bytes: b"", carriage_return: false };
         let found = words::lines(self.text.get(start..).unwrap_or_default()).next().unwrap_or(nothing);
-        let found = words::Line { start: start + found.start, ..found };
+        let found = words::SourceLine { start: start + found.start, ..found };
         let text = show(found.bytes);
         let from = span.start.saturating_sub(found.start).min(text.len());
         let to = span.end.min(found.end()).saturating_sub(found.start).clamp(from, text.len());
         let before = found.bytes.get(..from).unwrap_or_default();
-        Place {
+        SourceLocation {
             line: number,
             column: printable(before).chars().count() + 1,
             span: span.clone(),
@@ -200,7 +200,7 @@ impl Page<'_> {
             return diagnostic;
         }
         let suggestion = Some(after.trim_end_matches('\n').to_owned());
-        Diagnostic { suggestion, fix: Some(Fix { edits, assumption, renamed: None }), ..diagnostic }
+        Diagnostic { suggestion, fix: Some(SuggestedFix { edits, assumption, renamed: None }), ..diagnostic }
     }
 
     /// Attaches a fix that replaces the word at `span` with `to`.
@@ -242,7 +242,7 @@ const FINDINGS_MAX: usize = 2000;
 const TOO_MANY: &str = "too-many-errors";
 
 /// Returns whether parsing should stop because of too many diagnostics. If so, adds one final error that explains this.
-pub(crate) fn too_many(page: Page<'_>, found: &mut Vec<Diagnostic>) -> bool {
+pub(crate) fn too_many(page: SourceText<'_>, found: &mut Vec<Diagnostic>) -> bool {
     if found.len() < ERRORS_MAX {
         return false;
     }

@@ -2,7 +2,7 @@
 
 /// The syntax of a directive's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum ValueSyntax {
     /// One or more node names.
     Nodes,
     /// A duration.
@@ -49,7 +49,7 @@ pub enum Form {
 
 /// The level of support for a directive, with its text for the manual.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub enum DirectiveSupport {
     /// Supported. The text describes the directive and its default.
     Works(&'static str),
     /// Ignored without loss of function. The text gives the reason.
@@ -64,16 +64,16 @@ pub enum Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Directive {
     pub name: &'static str,
-    pub form: Form,
-    pub effect: Effect,
+    pub form: ValueSyntax,
+    pub effect: DirectiveSupport,
     /// A valid example line, or empty if there is none.
     pub example: &'static str,
 }
 
 impl Directive {
     /// Returns whether repeated lines accumulate instead of overriding each other.
-    pub fn adds_up(&self) -> bool {
-        use Form::*;
+    pub fn is_repeatable(&self) -> bool {
+        use ValueSyntax::*;
         matches!(
             self.form,
             Nodes | Devices | Mcast | Mcast6 | Ucast | Ucast6 | Ttys | Environment | Pings | PingGroup | Line
@@ -83,7 +83,10 @@ impl Directive {
     /// Returns the description for the manual.
     pub fn text(&self) -> &'static str {
         match self.effect {
-            Effect::Works(text) | Effect::Needless(text) | Effect::Missing(text) | Effect::Refused(text) => text,
+            DirectiveSupport::Works(text)
+            | DirectiveSupport::Needless(text)
+            | DirectiveSupport::Missing(text)
+            | DirectiveSupport::Refused(text) => text,
         }
     }
 
@@ -98,17 +101,17 @@ pub fn directive(name: &str) -> Option<&'static Directive> {
     DIRECTIVES.iter().find(|d| d.name == name)
 }
 
-const fn works(name: &'static str, form: Form, example: &'static str, what: &'static str) -> Directive {
-    Directive { name, form, effect: Effect::Works(what), example }
+const fn works(name: &'static str, form: ValueSyntax, example: &'static str, what: &'static str) -> Directive {
+    Directive { name, form, effect: DirectiveSupport::Works(what), example }
 }
-const fn needless(name: &'static str, form: Form, example: &'static str, why: &'static str) -> Directive {
-    Directive { name, form, effect: Effect::Needless(why), example }
+const fn needless(name: &'static str, form: ValueSyntax, example: &'static str, why: &'static str) -> Directive {
+    Directive { name, form, effect: DirectiveSupport::Needless(why), example }
 }
-const fn missing(name: &'static str, form: Form, example: &'static str, what: &'static str) -> Directive {
-    Directive { name, form, effect: Effect::Missing(what), example }
+const fn missing(name: &'static str, form: ValueSyntax, example: &'static str, what: &'static str) -> Directive {
+    Directive { name, form, effect: DirectiveSupport::Missing(what), example }
 }
-const fn refused(name: &'static str, form: Form, example: &'static str, instead: &'static str) -> Directive {
-    Directive { name, form, effect: Effect::Refused(instead), example }
+const fn refused(name: &'static str, form: ValueSyntax, example: &'static str, instead: &'static str) -> Directive {
+    Directive { name, form, effect: DirectiveSupport::Refused(instead), example }
 }
 
 const PACEMAKER: &str = "only Pacemaker uses this directive, and Systole does not run Pacemaker";
@@ -119,30 +122,30 @@ const OFF: &[&str] = &["off", "no", "false", "n", "0"];
 
 /// All directives, in the order of the manual.
 pub const DIRECTIVES: &[Directive] = &[
-    works("node", Form::Nodes, "node alpha beta", "the names of the cluster nodes, as printed by `uname -n`"),
-    works("keepalive", Form::Time, "keepalive 2", "interval between heartbeats (default: 1 s)"),
+    works("node", ValueSyntax::Nodes, "node alpha beta", "the names of the cluster nodes, as printed by `uname -n`"),
+    works("keepalive", ValueSyntax::Time, "keepalive 2", "interval between heartbeats (default: 1 s)"),
     works(
         "warntime",
-        Form::Time,
+        ValueSyntax::Time,
         "warntime 6",
         "log a warning after this long without a heartbeat (default: half of `deadtime`)",
     ),
     works(
         "deadtime",
-        Form::Time,
+        ValueSyntax::Time,
         "deadtime 10",
         "declare a node dead after this long without a heartbeat on any link (default: 30 s)",
     ),
     works(
         "initdead",
-        Form::Time,
+        ValueSyntax::Time,
         "initdead 60",
         "how long to wait at startup for a node that may still be booting (default: 12 s if `deadtime` is below \
          6 s, twice `deadtime` up to 10 s, otherwise `deadtime`)",
     ),
     works(
         "auto_failback",
-        Form::Failback,
+        ValueSyntax::Failback,
         "auto_failback on",
         "`on`: a group fails back once its home node has been healthy for `deadtime`; `off`: the group stays \
          where it is; `legacy` (the default): like `on`, but `hb_standby` and `hb_takeover` do not work if the \
@@ -150,186 +153,201 @@ pub const DIRECTIVES: &[Directive] = &[
     ),
     works(
         "nice_failback",
-        Form::NiceFailback,
+        ValueSyntax::NiceFailback,
         "auto_failback off",
         "deprecated: `nice_failback on` means `auto_failback off`",
     ),
-    works("udpport", Form::Port, "udpport 694", "UDP port for the links defined after this line (default: 694)"),
-    works("bcast", Form::Devices, "bcast eth0", "send heartbeats by broadcast on these interfaces"),
-    works("udp", Form::Devices, "bcast eth0", "deprecated alias of `bcast`"),
+    works("udpport", ValueSyntax::Port, "udpport 694", "UDP port for the links defined after this line (default: 694)"),
+    works("bcast", ValueSyntax::Devices, "bcast eth0", "send heartbeats by broadcast on these interfaces"),
+    works("udp", ValueSyntax::Devices, "bcast eth0", "deprecated alias of `bcast`"),
     works(
         "mcast",
-        Form::Mcast,
+        ValueSyntax::Mcast,
         "mcast eth0 225.0.0.1 694 1 0",
         "send heartbeats by multicast; the values are interface, multicast group, port, TTL and loopback (0 or 1)",
     ),
-    works("mcast6", Form::Mcast6, "mcast6 eth0 ff02::694 694 1 0", "like `mcast`, for IPv6"),
+    works("mcast6", ValueSyntax::Mcast6, "mcast6 eth0 ff02::694 694 1 0", "like `mcast`, for IPv6"),
     works(
         "ucast",
-        Form::Ucast,
+        ValueSyntax::Ucast,
         "ucast eth0 192.168.1.2",
         "send heartbeats by unicast to this address; a node skips the line with its own address, so all nodes \
          can share one ha.cf",
     ),
-    works("ucast6", Form::Ucast6, "ucast6 eth0 fd00::2", "like `ucast`, for IPv6"),
+    works("ucast6", ValueSyntax::Ucast6, "ucast6 eth0 fd00::2", "like `ucast`, for IPv6"),
     works(
         "baud",
-        Form::Baud,
+        ValueSyntax::Baud,
         "baud 19200",
         "speed of the serial links defined after this line, 9600 to 460800 baud (default: 19200)",
     ),
-    works("serial", Form::Ttys, "serial /dev/ttyS0", "send heartbeats over these serial ports"),
-    works("logfile", Form::Path, "logfile /var/log/ha-log", "write the log to this file"),
+    works("serial", ValueSyntax::Ttys, "serial /dev/ttyS0", "send heartbeats over these serial ports"),
+    works("logfile", ValueSyntax::Path, "logfile /var/log/ha-log", "write the log to this file"),
     works(
         "debugfile",
-        Form::Path,
+        ValueSyntax::Path,
         "debugfile /var/log/ha-debug",
         "write the log, including debug messages, to this file",
     ),
     works(
         "logfacility",
-        Form::Facility,
+        ValueSyntax::Facility,
         "logfacility local0",
         "log to syslog with this facility, or `none` (default: `daemon`, if no other log destination is set)",
     ),
-    works("debug", Form::Number(255), "debug 0", "a value above 0 enables debug messages"),
-    works("watchdog", Form::Path, "watchdog /dev/watchdog", "watchdog device that reboots the node if it hangs"),
+    works("debug", ValueSyntax::Number(255), "debug 0", "a value above 0 enables debug messages"),
+    works("watchdog", ValueSyntax::Path, "watchdog /dev/watchdog", "watchdog device that reboots the node if it hangs"),
     works(
         "realtime",
-        Form::Boolean,
+        ValueSyntax::Boolean,
         "realtime on",
         "use real-time scheduling and locked memory, so that load does not delay heartbeats (default: `on`)",
     ),
-    works("rtprio", Form::Number(99), "rtprio 50", "real-time priority, 1 to 99 (default: 10)"),
-    works("env", Form::Environment, "env NAME=VALUE", "set the environment variable `HA_NAME` for resource scripts"),
+    works("rtprio", ValueSyntax::Number(99), "rtprio 50", "real-time priority, 1 to 99 (default: 10)"),
+    works(
+        "env",
+        ValueSyntax::Environment,
+        "env NAME=VALUE",
+        "set the environment variable `HA_NAME` for resource scripts",
+    ),
     works(
         "deadping",
-        Form::Time,
+        ValueSyntax::Time,
         "deadping 10",
         "declare a ping node dead after this long without a reply (default: `deadtime`)",
     ),
     works(
         "ping",
-        Form::Pings,
+        ValueSyntax::Pings,
         "ping 192.168.1.1",
         "IPv4 hosts outside the cluster to ping with each heartbeat; groups run on the node that reaches the \
          most of them",
     ),
     works(
         "ping_group",
-        Form::PingGroup,
+        ValueSyntax::PingGroup,
         "ping_group gw 192.168.1.1 192.168.1.2",
         "a group of ping hosts: a name, then the hosts; it counts as one ping node, which is up while any host \
          replies",
     ),
     works(
         "stonith",
-        Form::Line,
+        ValueSyntax::Line,
         "stonith baytech /etc/ha.d/baytech",
         "a cluster-glue STONITH plugin and its parameter file; fences an unreachable node before failover",
     ),
     works(
         "stonith_host",
-        Form::Line,
+        ValueSyntax::Line,
         "stonith_host * rps10 /dev/ttyS1 alpha 0",
         "like `stonith`, with inline parameters; the first value is the node that uses the device, or `*` for \
          all nodes",
     ),
     missing(
         "respawn",
-        Form::Line,
+        ValueSyntax::Line,
         "respawn root /usr/local/bin/helper",
         "Systole does not start helper programs; run the program from the init system instead",
     ),
     missing(
         "failfast",
-        Form::Line,
+        ValueSyntax::Line,
         "failfast root /usr/local/bin/helper",
         "Systole does not start helper programs, and does not reboot the node when one exits",
     ),
     missing(
         "quorum_server",
-        Form::Line,
+        ValueSyntax::Line,
         "quorum_server arbiter",
         "Systole does not use Heartbeat's quorum server; use `#@ witness` instead",
     ),
     refused(
         "hbaping",
-        Form::Line,
+        ValueSyntax::Line,
         "",
         "neither Systole nor Heartbeat supports this link type; use bcast, mcast, ucast or serial",
     ),
-    refused("normalpoll", Form::Line, "", "Heartbeat never supported this directive either; remove the line"),
+    refused("normalpoll", ValueSyntax::Line, "", "Heartbeat never supported this directive either; remove the line"),
     refused(
         "crm",
-        Form::Only(OFF),
+        ValueSyntax::Only(OFF),
         "crm off",
         "Systole manages resources from haresources only; set `crm off`, or use Pacemaker with Corosync",
     ),
     refused(
         "pacemaker",
-        Form::Only(OFF),
+        ValueSyntax::Only(OFF),
         "pacemaker off",
         "Systole manages resources from haresources only; set `pacemaker off`, or use Pacemaker with Corosync",
     ),
     refused(
         "autojoin",
-        Form::Only(&["none"]),
+        ValueSyntax::Only(&["none"]),
         "autojoin none",
         "nodes cannot join automatically; set `autojoin none` and list every node in a `node` line",
     ),
-    needless("use_logd", Form::Boolean, "use_logd off", LOGD),
-    needless("conn_logd_time", Form::Time, "conn_logd_time 60", LOGD),
-    needless("syslogmsgfmt", Form::Boolean, "syslogmsgfmt on", "log files always use the syslog format"),
+    needless("use_logd", ValueSyntax::Boolean, "use_logd off", LOGD),
+    needless("conn_logd_time", ValueSyntax::Time, "conn_logd_time 60", LOGD),
+    needless("syslogmsgfmt", ValueSyntax::Boolean, "syslogmsgfmt on", "log files always use the syslog format"),
     needless(
         "log_badpack",
-        Form::Boolean,
+        ValueSyntax::Boolean,
         "log_badpack on",
         "rejected packets are always counted and logged, with a rate limit",
     ),
     needless(
         "apiauth",
-        Form::Line,
+        ValueSyntax::Line,
         "apiauth cl_status uid=hacluster",
         "access to the control socket is always limited to root and the group haclient",
     ),
     needless(
         "msgfmt",
-        Form::Only(&["classic", "netstring"]),
+        ValueSyntax::Only(&["classic", "netstring"]),
         "msgfmt netstring",
         "both message formats are always accepted",
     ),
-    needless("compression", Form::Only(&["zlib", "bz2"]), "compression zlib", COMPRESSION),
-    needless("compression_threshold", Form::Number(u32::MAX), "compression_threshold 2", COMPRESSION),
-    needless("traditional_compression", Form::Boolean, "traditional_compression off", COMPRESSION),
+    needless("compression", ValueSyntax::Only(&["zlib", "bz2"]), "compression zlib", COMPRESSION),
+    needless("compression_threshold", ValueSyntax::Number(u32::MAX), "compression_threshold 2", COMPRESSION),
+    needless("traditional_compression", ValueSyntax::Boolean, "traditional_compression off", COMPRESSION),
     needless(
         "max_rexmit_delay",
-        Form::Number(u32::MAX),
+        ValueSyntax::Number(u32::MAX),
         "max_rexmit_delay 250",
         "this directive is not needed: lost packets are requested again immediately",
     ),
     needless(
         "hbgenmethod",
-        Form::Only(&["file", "time"]),
+        ValueSyntax::Only(&["file", "time"]),
         "hbgenmethod file",
         "this directive is not needed: the restart counter in heartbeats always increases, even if its file is \
          lost or the clock is reset",
     ),
     needless(
         "uuidfrom",
-        Form::Only(&["file", "nodename"]),
+        ValueSyntax::Only(&["file", "nodename"]),
         "uuidfrom file",
         "the node's UUID is always stored in the state directory",
     ),
-    needless("memreserve", Form::Number(u32::MAX), "memreserve 6500", "memory is allocated and locked at startup"),
-    needless("coredumps", Form::Boolean, "coredumps on", CORES),
-    needless("coreroot", Form::Path, "coreroot /var/lib/heartbeat/cores", CORES),
-    needless("cluster", Form::Line, "cluster linux-ha", "neither Systole nor Heartbeat uses the cluster name"),
-    needless("hopfudge", Form::Number(255), "hopfudge 1", "nodes do not forward each other's messages"),
-    needless("use_apphbd", Form::Boolean, "use_apphbd off", "Systole has no application heartbeat daemon (apphbd)"),
-    needless("crm_daemon_dir", Form::Path, "crm_daemon_dir /usr/lib/pacemaker", PACEMAKER),
-    needless("crmd_spawns_pengine", Form::Boolean, "crmd_spawns_pengine off", PACEMAKER),
-    needless("record_config_changes", Form::Boolean, "record_config_changes on", PACEMAKER),
-    needless("record_pengine_inputs", Form::Boolean, "record_pengine_inputs on", PACEMAKER),
-    needless("enable_config_writes", Form::Boolean, "enable_config_writes on", PACEMAKER),
+    needless(
+        "memreserve",
+        ValueSyntax::Number(u32::MAX),
+        "memreserve 6500",
+        "memory is allocated and locked at startup",
+    ),
+    needless("coredumps", ValueSyntax::Boolean, "coredumps on", CORES),
+    needless("coreroot", ValueSyntax::Path, "coreroot /var/lib/heartbeat/cores", CORES),
+    needless("cluster", ValueSyntax::Line, "cluster linux-ha", "neither Systole nor Heartbeat uses the cluster name"),
+    needless("hopfudge", ValueSyntax::Number(255), "hopfudge 1", "nodes do not forward each other's messages"),
+    needless(
+        "use_apphbd",
+        ValueSyntax::Boolean,
+        "use_apphbd off",
+        "Systole has no application heartbeat daemon (apphbd)",
+    ),
+    needless("crm_daemon_dir", ValueSyntax::Path, "crm_daemon_dir /usr/lib/pacemaker", PACEMAKER),
+    needless("crmd_spawns_pengine", ValueSyntax::Boolean, "crmd_spawns_pengine off", PACEMAKER),
+    needless("record_config_changes", ValueSyntax::Boolean, "record_config_changes on", PACEMAKER),
+    needless("record_pengine_inputs", ValueSyntax::Boolean, "record_pengine_inputs on", PACEMAKER),
+    needless("enable_config_writes", ValueSyntax::Boolean, "enable_config_writes on", PACEMAKER),
 ];

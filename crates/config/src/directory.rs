@@ -1,17 +1,17 @@
 //! Checks the permissions of the configuration directory, and warns about ignored files in the alternative directory.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
-use crate::surroundings::Surroundings;
+use crate::surroundings::HostFacts;
 use std::path::Path;
 
-pub(crate) fn check(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(authkeys: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
     let read = authkeys.parent().unwrap_or(authkeys);
     found.extend(around.unread.iter().map(|path| unread(path, read)));
     owned(authkeys, around, found);
 }
 
 /// Warns if other users can write to the directory, because they could replace the files in it.
-fn owned(authkeys: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+fn owned(authkeys: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
     let (Some(facts), Some(path)) = (around.directory, authkeys.parent()) else { return };
     let mut report = |code, message: String, cure: String| {
         let diagnostic = Diagnostic::of_file(Severity::Warning, code, FileKind::Authkeys, authkeys, message);

@@ -11,43 +11,43 @@ pub mod table;
 pub mod web;
 pub mod witness;
 
-pub(crate) use services::{About, Usual};
+pub(crate) use services::{ResourceOverrides, ServiceDefaults};
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration;
-use crate::profile::Profile;
+use crate::profile::TimingProfile;
 use crate::suggest::nearest;
 use crate::tokens::ExtensionLine;
-use crate::watching::{self, Check};
-use crate::words::{Spanned, Word};
+use crate::watching::{self, CheckSpec};
+use crate::words::{SourceWord, Spanned};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
-use systole_core::{FastDead, Probing, Retries};
-use table::Place;
+use systole_core::{ArpProbeMode, FastDead, RetryLimit};
+use table::SettingScope;
 
 /// A parsed `#@` setting of haresources. It applies to the preceding group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum GroupWord {
+pub(crate) enum GroupOption {
     /// `name=web`: the display name.
     Name(String),
     /// `retries=2/5m`: the restart limit.
-    Retries(Retries),
+    Retries(RetryLimit),
     /// `warm=yes`: whether the group's services run on every node.
     Warm(Spanned<bool>),
     /// `follow=http://127.0.0.1:8008/primary`: the group runs on the node where this check succeeds.
-    Follow(Spanned<Check>),
+    Follow(Spanned<CheckSpec>),
     /// `nodes=a,b,c`: the allowed nodes, in order of preference.
     Nodes(Spanned<String>),
     /// `RESOURCE: monitor=15s ...`: options for one resource.
-    About(Box<About>),
+    About(Box<ResourceOverrides>),
 }
 
 /// A parsed `#@` setting of ha.cf.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum HaCfWord {
+pub(crate) enum HaCfSetting {
     /// `probe on|off|warn`: whether to send an ARP probe before failing over from an unreachable node.
-    Probe(Probing),
+    Probe(ArpProbeMode),
     /// `expire on|off`: whether service addresses expire unless they are refreshed.
     Expire(bool),
     /// `fastdead off|auto|TIME`: whether a node may be declared dead before deadtime, and the minimum timeout.
@@ -55,19 +55,19 @@ pub(crate) enum HaCfWord {
     /// `outside on|off`: whether to probe neighbours to find out which node is still reachable.
     Outside(bool),
     /// `profile tutorial|default|fast|fastest`: the preset of timeouts.
-    Profile(Spanned<Profile>),
+    Profile(Spanned<TimingProfile>),
     /// `ping gateway`: the router of the default route is a ping node.
-    PingGateway(Word),
+    PingGateway(SourceWord),
     /// `web ADDRESS:PORT`: the listen addresses of the status page; empty for `off`.
     Web(Vec<SocketAddr>),
     /// `notify RECIPIENT...`: the recipients of notifications.
-    Notify(Vec<notify::Receiver>),
+    Notify(Vec<notify::NotifyTarget>),
     /// `witness NAME|STORE`: the third vote of a two-node cluster.
-    Witness(Spanned<witness::Witness>),
+    Witness(Spanned<witness::WitnessConfig>),
     /// `fence NODE KIND NAME=VALUE...`: a fence device for that node.
-    Fence(Box<fence::Said>),
+    Fence(Box<fence::FenceLine>),
     /// `monitor`, `timeout`, `retries`, `stop-fail`: defaults for all services.
-    Services(Box<Usual>),
+    Services(Box<ServiceDefaults>),
 }
 
 const PING: &str = "ping";
@@ -85,11 +85,11 @@ const FASTDEAD_MIN: Duration = Duration::from_millis(50);
 /// Parses a `#@` line of ha.cf. An unknown setting is an error, or a note after `#@?`. `users` lists the local mail
 /// recipients.
 pub(crate) fn ha_cf(
-    page: Page<'_>,
+    page: SourceText<'_>,
     line: &ExtensionLine,
     users: &[String],
     found: &mut Vec<Diagnostic>,
-) -> Option<HaCfWord> {
+) -> Option<HaCfSetting> {
     let (maybe, words) = (line.optional, line.words());
     let Some((word, values)) = words.split_first() else {
         found.push(
@@ -98,11 +98,11 @@ pub(crate) fn ha_cf(
         );
         return None;
     };
-    if let Some(known) = table::find(Place::Services, &word.text) {
-        return services::ha_cf(page, known, word, values, found).map(|usual| HaCfWord::Services(Box::new(usual)));
+    if let Some(known) = table::find(SettingScope::Services, &word.text) {
+        return services::ha_cf(page, known, word, values, found).map(|usual| HaCfSetting::Services(Box::new(usual)));
     }
-    let Some(known) = table::find(Place::HaCf, &word.text) else {
-        let known: Vec<&str> = table::names(Place::HaCf).chain(table::names(Place::Services)).collect();
+    let Some(known) = table::find(SettingScope::HaCf, &word.text) else {
+        let known: Vec<&str> = table::names(SettingScope::HaCf).chain(table::names(SettingScope::Services)).collect();
         let diagnostic = unknown(page, word, maybe).note(format!("valid `#@` settings in ha.cf: {}", known.join(", ")));
         found.push(match nearest(&word.text, known) {
             Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}`?")),
@@ -111,15 +111,15 @@ pub(crate) fn ha_cf(
         return None;
     };
     match known.name {
-        WEB => return web::ha_cf(page, values, found).map(HaCfWord::Web),
-        WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfWord::Witness),
-        FENCE => return fence::ha_cf(page, word, &line.tokens[1..], found).map(|said| HaCfWord::Fence(said.into())),
+        WEB => return web::ha_cf(page, values, found).map(HaCfSetting::Web),
+        WITNESS => return witness::ha_cf(page, word, values, found).map(HaCfSetting::Witness),
+        FENCE => return fence::ha_cf(page, word, &line.tokens[1..], found).map(|said| HaCfSetting::Fence(said.into())),
         // Only a warning: released versions accept this line, because they read the comment as recipients.
         NOTIFY if values.is_empty() && !line.comment.is_empty() => {
             found.push(page.at_masked(Severity::Warning, "missing-value", &word.span, "`#@ notify` has no recipient"));
             return None;
         }
-        NOTIFY => return notify::ha_cf(page, word, &line.tokens[1..], users, found).map(HaCfWord::Notify),
+        NOTIFY => return notify::ha_cf(page, word, &line.tokens[1..], users, found).map(HaCfSetting::Notify),
         _ => {}
     }
     if let Some(time) =
@@ -132,7 +132,12 @@ pub(crate) fn ha_cf(
 }
 
 /// Converts a validated name and keyword value into a setting.
-fn choice(page: Page<'_>, said: (&str, &str), words: &[Word], found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
+fn choice(
+    page: SourceText<'_>,
+    said: (&str, &str),
+    words: &[SourceWord],
+    found: &mut Vec<Diagnostic>,
+) -> Option<HaCfSetting> {
     let (word, values) = words.split_first()?;
     let less = |what: &str| page.at(Severity::Note, "less-protected", &word.span, what.to_owned());
     match said {
@@ -141,37 +146,37 @@ fn choice(page: Page<'_>, said: (&str, &str), words: &[Word], found: &mut Vec<Di
                 "with `#@ probe warn`, an address conflict is only logged: a firewall that blocks heartbeats \
                  causes a split brain",
             ));
-            Some(HaCfWord::Probe(Probing::Warn))
+            Some(HaCfSetting::Probe(ArpProbeMode::Warn))
         }
         ("probe", "off") => {
             found.push(less(
                 "with `#@ probe off`, no ARP probe precedes a failover: a firewall that blocks heartbeats \
                  causes a split brain",
             ));
-            Some(HaCfWord::Probe(Probing::Off))
+            Some(HaCfSetting::Probe(ArpProbeMode::Off))
         }
-        ("probe", _) => Some(HaCfWord::Probe(Probing::On)),
+        ("probe", _) => Some(HaCfSetting::Probe(ArpProbeMode::On)),
         ("expire", "off") => {
             found.push(less(
                 "with `#@ expire off`, a node whose daemon hangs or is killed keeps its service addresses, \
                      which blocks failover",
             ));
-            Some(HaCfWord::Expire(false))
+            Some(HaCfSetting::Expire(false))
         }
-        ("outside", value) => Some(HaCfWord::Outside(value == "on")),
+        ("outside", value) => Some(HaCfSetting::Outside(value == "on")),
         (PROFILE, word) => {
-            let profile = Profile::ALL.iter().find(|(name, _)| *name == word).map(|(_, profile)| *profile)?;
-            Some(HaCfWord::Profile(Spanned { value: profile, span: word_span(words) }))
+            let profile = TimingProfile::ALL.iter().find(|(name, _)| *name == word).map(|(_, profile)| *profile)?;
+            Some(HaCfSetting::Profile(Spanned { value: profile, span: word_span(words) }))
         }
-        (PING, _) => values.first().cloned().map(HaCfWord::PingGateway),
-        (FASTDEAD, "off") => Some(HaCfWord::FastDead(FastDead::Off)),
-        (FASTDEAD, _) => Some(HaCfWord::FastDead(FastDead::Auto)),
-        _ => Some(HaCfWord::Expire(true)),
+        (PING, _) => values.first().cloned().map(HaCfSetting::PingGateway),
+        (FASTDEAD, "off") => Some(HaCfSetting::FastDead(FastDead::Off)),
+        (FASTDEAD, _) => Some(HaCfSetting::FastDead(FastDead::Auto)),
+        _ => Some(HaCfSetting::Expire(true)),
     }
 }
 
 /// Returns the span that covers all `words`.
-fn word_span(words: &[Word]) -> Range<usize> {
+fn word_span(words: &[SourceWord]) -> Range<usize> {
     match words {
         [first, .., last] => first.span.start..last.span.end,
         [only] => only.span.clone(),
@@ -180,7 +185,12 @@ fn word_span(words: &[Word]) -> Range<usize> {
 }
 
 /// Parses the minimum timeout of `#@ fastdead TIME`.
-fn floor(page: Page<'_>, time: &Word, values: &[Word], found: &mut Vec<Diagnostic>) -> Option<HaCfWord> {
+fn floor(
+    page: SourceText<'_>,
+    time: &SourceWord,
+    values: &[SourceWord],
+    found: &mut Vec<Diagnostic>,
+) -> Option<HaCfSetting> {
     let bad = |message: String, label: String| {
         page.at(Severity::Error, "bad-value", &time.span, message)
             .label(label)
@@ -192,7 +202,7 @@ fn floor(page: Page<'_>, time: &Word, values: &[Word], found: &mut Vec<Diagnosti
         return None;
     }
     match duration::parse(&time.text) {
-        Ok(floor) if floor >= FASTDEAD_MIN => Some(HaCfWord::FastDead(FastDead::AtLeast(floor))),
+        Ok(floor) if floor >= FASTDEAD_MIN => Some(HaCfSetting::FastDead(FastDead::AtLeast(floor))),
         Ok(_) => {
             let label = "the minimum is 50ms".to_owned();
             found.push(bad(format!("invalid value `{}` for `#@ fastdead`", time.text), label));
@@ -207,8 +217,8 @@ fn floor(page: Page<'_>, time: &Word, values: &[Word], found: &mut Vec<Diagnosti
 
 /// Returns the setting's value if there is exactly one and it is in `allowed`. Otherwise reports an error.
 fn one_of<'w>(
-    page: Page<'_>,
-    (word, values): (&Word, &'w [Word]),
+    page: SourceText<'_>,
+    (word, values): (&SourceWord, &'w [SourceWord]),
     allowed: &[&str],
     found: &mut Vec<Diagnostic>,
 ) -> Option<&'w str> {
@@ -241,9 +251,9 @@ fn one_of<'w>(
 }
 
 /// Parses a `#@` line of haresources.
-pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<Diagnostic>) -> Vec<GroupWord> {
+pub(crate) fn haresources(page: SourceText<'_>, line: &ExtensionLine, found: &mut Vec<Diagnostic>) -> Vec<GroupOption> {
     let maybe = line.optional;
-    let words: Vec<Word> = line.tokens.iter().map(|token| literal::word(page, token, found)).collect();
+    let words: Vec<SourceWord> = line.tokens.iter().map(|token| literal::word(page, token, found)).collect();
     let mut understood = Vec::new();
     if words.is_empty() {
         found.push(
@@ -253,7 +263,7 @@ pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<
     }
     if let Some((first, rest)) = words.split_first().filter(|(first, _)| first.text.ends_with(':')) {
         let about = services::resource(page, first, rest, maybe, found);
-        return about.into_iter().map(|about| GroupWord::About(Box::new(about))).collect();
+        return about.into_iter().map(|about| GroupOption::About(Box::new(about))).collect();
     }
     let mut words = words.iter().zip(&line.tokens).peekable();
     while let Some((word, token)) = words.next() {
@@ -270,16 +280,16 @@ pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<
             None => {}
         }
         if word.text.starts_with(name::WORD) {
-            understood.extend(name::read(page, token, &mut words, maybe, found).map(GroupWord::Name));
+            understood.extend(name::read(page, token, &mut words, maybe, found).map(GroupOption::Name));
             continue;
         }
-        let known: Vec<String> = table::names(Place::Group).map(|name| format!("{name}=")).collect();
+        let known: Vec<String> = table::names(SettingScope::Group).map(|name| format!("{name}=")).collect();
         let diagnostic = unknown(page, word, maybe).note(format!(
             "valid `#@` settings for a group: {}; for one resource, use `#@ RESOURCE: NAME=VALUE`",
             known.join(", ")
         ));
         let key = word.text.split('=').next().unwrap_or_default();
-        found.push(match nearest(key, table::names(Place::Group)) {
+        found.push(match nearest(key, table::names(SettingScope::Group)) {
             Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
             _ => diagnostic,
         });
@@ -290,26 +300,26 @@ pub(crate) fn haresources(page: Page<'_>, line: &ExtensionLine, found: &mut Vec<
 }
 
 /// Parses `retries=`, `warm=`, `follow=` or `nodes=`. Returns `None` for any other word.
-fn of_group(word: &Word) -> Option<Result<GroupWord, watching::SettingError>> {
+fn of_group(word: &SourceWord) -> Option<Result<GroupOption, watching::SettingError>> {
     let (name, value) = word.text.split_once('=')?;
     let span = word.span.clone();
     Some(match name {
-        "retries" => watching::retries(value).map(GroupWord::Retries),
-        "warm" => watching::yes_or_no(value).map(|value| GroupWord::Warm(Spanned { value, span })),
-        "follow" => watching::follow(value).map(|value| GroupWord::Follow(Spanned { value, span })),
-        "nodes" => Ok(GroupWord::Nodes(Spanned { value: value.to_owned(), span })),
+        "retries" => watching::retries(value).map(GroupOption::Retries),
+        "warm" => watching::yes_or_no(value).map(|value| GroupOption::Warm(Spanned { value, span })),
+        "follow" => watching::follow(value).map(|value| GroupOption::Follow(Spanned { value, span })),
+        "nodes" => Ok(GroupOption::Nodes(Spanned { value: value.to_owned(), span })),
         _ => return None,
     })
 }
 
 /// Builds the error for `#@` in the middle of a line. It is forbidden because Heartbeat's two parsers disagree about
 /// it.
-pub(crate) fn trailing(page: Page<'_>, span: &Range<usize>) -> Diagnostic {
+pub(crate) fn trailing(page: SourceText<'_>, span: &Range<usize>) -> Diagnostic {
     page.at(Severity::Error, "extension-not-alone", span, "a `#@` setting must be on a line of its own")
         .label("move the setting to a new line")
 }
 
-fn unknown(page: Page<'_>, word: &Word, maybe: bool) -> Diagnostic {
+fn unknown(page: SourceText<'_>, word: &SourceWord, maybe: bool) -> Diagnostic {
     let message = format!("unknown `#@` setting `{}`", word.text);
     if maybe {
         page.at(Severity::Note, "extension-skipped", &word.span, message)

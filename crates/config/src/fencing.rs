@@ -1,35 +1,37 @@
 //! Assigns fence devices to nodes, and checks them against each other and against this host.
 
-use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
-use crate::extension::fence::{Device, Fence, Said, Trust, Value, Way, Whom, has_lines, is_secret};
-use crate::extension::notify::Hook;
-use crate::sources::{self, SourceFile, Sources};
-use crate::surroundings::Surroundings;
-use crate::words::Word;
+use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText};
+use crate::extension::fence::{
+    FenceDevice, FenceLine, FenceMethod, FenceTargets, NodeFence, SecretValue, TlsTrust, has_lines, is_secret,
+};
+use crate::extension::notify::Webhook;
+use crate::sources::{self, ConfigSources, SourceFile};
+use crate::surroundings::HostFacts;
+use crate::words::SourceWord;
 use crate::{ha_cf, nodes, suggest};
 use std::path::{Path, PathBuf};
 use systole_core::NodeName;
 
 const UNKNOWN_NODE: &str = "fence-unknown-node";
 /// Plugins of cluster-glue whose parameters hold no password.
-const OPEN: &str = "null ssh suicide meatware rps10 rcd_serial apcsmart nw_rpc100s ibmhmc external/ssh external/libvirt \
+const WITHOUT_PASSWORD: &str = "null ssh suicide meatware rps10 rcd_serial apcsmart nw_rpc100s ibmhmc external/ssh external/libvirt \
                     external/xen0 external/xen0-ha external/kdumpcheck";
 /// Agents that pass the password to ipmitool on the command line.
 const IPMITOOL: &str =
     "fence_ipmilan fence_ipmilanplus fence_idrac fence_ilo3 fence_ilo4 fence_ilo5 fence_imm external/ipmi";
 
 /// Returns the programs and files that the fence devices need. The caller records their modes in
-/// [`Surroundings::modes`].
-pub fn paths_of_fences(sources: &Sources) -> Vec<PathBuf> {
+/// [`HostFacts::modes`].
+pub fn paths_of_fences(sources: &ConfigSources) -> Vec<PathBuf> {
     let Some(source) = sources::plain(&sources.ha_cf, FileKind::HaCf, &mut Vec::new()) else { return Vec::new() };
     if !has_lines(&String::from_utf8_lossy(&source.text)) {
         return Vec::new();
     }
-    let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    let lines = ha_cf::parse(page, &Surroundings::default(), &mut Vec::new()).fences;
-    let paths = |device: &Device| {
+    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    let lines = ha_cf::parse(page, &HostFacts::default(), &mut Vec::new()).fences;
+    let paths = |device: &FenceDevice| {
         let files = device.files().into_iter().chain(authority(device)).map(Path::to_owned);
-        files.chain(device.places()).collect::<Vec<_>>()
+        files.chain(device.program_paths()).collect::<Vec<_>>()
     };
     lines.iter().flat_map(|said| paths(&said.device)).collect()
 }
@@ -38,49 +40,49 @@ pub fn paths_of_fences(sources: &Sources) -> Vec<PathBuf> {
 pub fn unknown_fence_nodes(ha_cf: &[u8]) -> Vec<String> {
     let source = Ok(SourceFile { path: PathBuf::new(), text: ha_cf.to_vec().into(), mode: 0, uid: 0 });
     let Some(source) = sources::plain(&source, FileKind::HaCf, &mut Vec::new()) else { return Vec::new() };
-    let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    let file = ha_cf::parse(page, &Surroundings::default(), &mut Vec::new());
+    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    let file = ha_cf::parse(page, &HostFacts::default(), &mut Vec::new());
     let nodes: Vec<NodeName> = file.nodes.into_iter().map(|node| node.value).collect();
     file.fences.iter().filter_map(|said| Some(unknown_node(said, &nodes)?.text.clone())).collect()
 }
 
-fn unknown_node<'s>(said: &'s Said, nodes: &[NodeName]) -> Option<&'s Word> {
-    let (Whom::Node(word) | Whom::OthersOf(word)) = &said.whom else { return None };
+fn unknown_node<'s>(said: &'s FenceLine, nodes: &[NodeName]) -> Option<&'s SourceWord> {
+    let (FenceTargets::Node(word) | FenceTargets::OthersOf(word)) = &said.whom else { return None };
     nodes::find(nodes, &word.text).is_none().then_some(word)
 }
 
 /// Returns the devices that this node uses, and those that peers use to fence it, in file order.
-pub(crate) fn of(lines: &[Said], nodes: &[NodeName], me: &NodeName) -> Vec<Fence> {
-    let fences = |said: &Said| {
+pub(crate) fn of(lines: &[FenceLine], nodes: &[NodeName], me: &NodeName) -> Vec<NodeFence> {
+    let fences = |said: &FenceLine| {
         let known = targets(said, nodes).filter(|node| *node == me || is_used(said, nodes, me));
-        known.map(|node| Fence { node: node.clone(), device: said.device.clone() }).collect::<Vec<_>>()
+        known.map(|node| NodeFence { node: node.clone(), device: said.device.clone() }).collect::<Vec<_>>()
     };
     lines.iter().flat_map(fences).collect()
 }
 
-fn targets<'n>(said: &Said, nodes: &'n [NodeName]) -> impl Iterator<Item = &'n NodeName> + use<'n> {
+fn targets<'n>(said: &FenceLine, nodes: &'n [NodeName]) -> impl Iterator<Item = &'n NodeName> + use<'n> {
     let (named, alone) = match &said.whom {
-        Whom::Node(word) => (Some(nodes::find(nodes, &word.text)), true),
-        Whom::OthersOf(word) => (Some(nodes::find(nodes, &word.text)), false),
-        Whom::All => (None, false),
+        FenceTargets::Node(word) => (Some(nodes::find(nodes, &word.text)), true),
+        FenceTargets::OthersOf(word) => (Some(nodes::find(nodes, &word.text)), false),
+        FenceTargets::All => (None, false),
     };
     nodes.iter().filter(move |node| named.is_none_or(|named| named.is_some_and(|named| (named == *node) == alone)))
 }
 
-fn is_used(said: &Said, nodes: &[NodeName], me: &NodeName) -> bool {
-    let elsewhere = matches!(&said.whom, Whom::OthersOf(word) if nodes::find(nodes, &word.text) != Some(me));
+fn is_used(said: &FenceLine, nodes: &[NodeName], me: &NodeName) -> bool {
+    let elsewhere = matches!(&said.whom, FenceTargets::OthersOf(word) if nodes::find(nodes, &word.text) != Some(me));
     !elsewhere && targets(said, nodes).any(|node| node != me)
 }
 
 /// Checks all fence lines. Problems are only warnings: a broken device delays a failover, but loses no data.
 pub(crate) fn check(
     source: &SourceFile,
-    lines: &[Said],
+    lines: &[FenceLine],
     (nodes, me): (&[NodeName], Option<&NodeName>),
-    around: &Surroundings,
+    around: &HostFacts,
     found: &mut Vec<Diagnostic>,
 ) {
-    let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
     for said in lines {
         if let Some(word) = unknown_node(said, nodes) {
             let message = "this fence device is never used, because its node is not defined in ha.cf";
@@ -91,8 +93,9 @@ pub(crate) fn check(
             found.push(page.at_masked(Severity::Warning, UNKNOWN_NODE, &word.span, message).label(label));
         }
         let here = me.is_some_and(|me| is_used(said, nodes, me));
-        let doubts = of_line(&said.device, source).into_iter();
-        for (code, message, note) in doubts.chain(here.then(|| of_machine(&said.device, around)).into_iter().flatten())
+        let doubts = line_warnings(&said.device, source).into_iter();
+        for (code, message, note) in
+            doubts.chain(here.then(|| host_warnings(&said.device, around)).into_iter().flatten())
         {
             found.push(page.at_masked(Severity::Warning, code, &said.kind, message).note(note));
         }
@@ -110,7 +113,7 @@ pub(crate) fn check(
 }
 
 /// Warns about a line that was copied for another node without changing the outlet.
-fn check_plugs(page: Page<'_>, lines: &[Said], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
+fn check_plugs(page: SourceText<'_>, lines: &[FenceLine], nodes: &[NodeName], found: &mut Vec<Diagnostic>) {
     for (at, said) in lines.iter().enumerate() {
         let Some(node) = targets(said, nodes).next() else { continue };
         let twins = lines[..at].iter().filter(|earlier| earlier.device.is_same_plug(&said.device));
@@ -135,12 +138,12 @@ pub(crate) fn idle_lines(found: &[Diagnostic]) -> Vec<usize> {
 }
 
 /// A warning's code, message and advice.
-type Doubt = (&'static str, String, String);
+type FenceWarning = (&'static str, String, String);
 
-fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
+fn line_warnings(device: &FenceDevice, source: &SourceFile) -> Vec<FenceWarning> {
     let (mut all, kind) = (Vec::new(), device.kind());
     let mut doubt = |code, message: &str, note: &str| all.push((code, message.to_owned(), note.to_owned()));
-    if device.pretends() {
+    if device.is_dummy() {
         doubt(
             "fence-pretends",
             &format!("fence agent {kind} reports success without powering anything off"),
@@ -151,8 +154,8 @@ fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
         let note = "remove this option; Systole ignores it, and always powers off, verifies, then powers on";
         doubt("fence-cycle", "`method=cycle` reports success before the node is powered off", note);
     }
-    let has_password = match &device.way {
-        Way::Agent { options, .. } => options.iter().any(|(name, _)| name.starts_with("passw")),
+    let has_password = match &device.method {
+        FenceMethod::Agent { options, .. } => options.iter().any(|(name, _)| name.starts_with("passw")),
         _ => true,
     };
     if has_password && IPMITOOL.split(' ').any(|known| known == kind) {
@@ -162,7 +165,7 @@ fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
         );
         doubt("fence-password-in-ps", &message, "if the BMC supports Redfish, use: #@ fence NODE fence_redfish ...");
     }
-    if matches!(&device.way, Way::Http(http) if http.trust == Trust::Any) {
+    if matches!(&device.method, FenceMethod::Http(http) if http.trust == TlsTrust::Any) {
         let message = "the fence device's TLS certificate is not verified, so an attacker could report a running node as \
              fenced";
         doubt("fence-insecure", message, "replace `insecure=` with cacert=/FILE or pin=sha256//BASE64");
@@ -175,35 +178,37 @@ fn of_line(device: &Device, source: &SourceFile) -> Vec<Doubt> {
     all
 }
 
-fn holds_secret(device: &Device) -> bool {
-    let inline = |value: &Value| value.text().is_some_and(|text| !text.is_empty());
-    match &device.way {
-        Way::Agent { options, .. } => options.iter().any(|(name, value)| is_secret(name) && inline(value)),
-        Way::Stonith { kind, parameters } => inline(parameters) && !OPEN.split_whitespace().any(|open| open == kind),
-        Way::Http(http) => {
+fn holds_secret(device: &FenceDevice) -> bool {
+    let inline = |value: &SecretValue| value.text().is_some_and(|text| !text.is_empty());
+    match &device.method {
+        FenceMethod::Agent { options, .. } => options.iter().any(|(name, value)| is_secret(name) && inline(value)),
+        FenceMethod::Stonith { kind, parameters } => {
+            inline(parameters) && !WITHOUT_PASSWORD.split_whitespace().any(|open| open == kind)
+        }
+        FenceMethod::Http(http) => {
             let urls = http.on.iter().chain([&http.off]).map(|switch| &switch.url).chain([&http.is]);
-            let tells = |url: Hook| {
+            let tells = |url: Webhook| {
                 let mut names = url.query.iter().filter_map(|pair| pair.split('=').next());
                 url.server.contains('@') || names.any(|name| is_secret(&name.to_ascii_lowercase()))
             };
             let mut headers = http.headers.iter().filter_map(|header| header.text()?.split(':').next());
             headers.any(|name| name.eq_ignore_ascii_case("authorization") || is_secret(&name.to_ascii_lowercase()))
                 || http.token.iter().chain(http.login.iter().map(|(_, password)| password)).any(inline)
-                || urls.filter_map(|url| Hook::parse(url.text()?)).any(tells)
+                || urls.filter_map(|url| Webhook::parse(url.text()?)).any(tells)
         }
     }
 }
 
-fn authority(device: &Device) -> Option<&Path> {
-    let Way::Http(http) = &device.way else { return None };
-    if let Trust::Authority(path) = &http.trust { Some(path) } else { None }
+fn authority(device: &FenceDevice) -> Option<&Path> {
+    let FenceMethod::Http(http) = &device.method else { return None };
+    if let TlsTrust::Authority(path) = &http.trust { Some(path) } else { None }
 }
 
-fn of_machine(device: &Device, around: &Surroundings) -> Vec<Doubt> {
+fn host_warnings(device: &FenceDevice, around: &HostFacts) -> Vec<FenceWarning> {
     let (mut all, waits) =
         (Vec::new(), "until this is fixed, fencing fails and blocks failover from an unreachable node");
-    if device.places().iter().all(|place| around.modes.get(place) == Some(&None)) {
-        all.push(("fence-program-missing", device.missing(), waits.to_owned()));
+    if device.program_paths().iter().all(|place| around.modes.get(place) == Some(&None)) {
+        all.push(("fence-program-missing", device.not_installed_message(), waits.to_owned()));
     }
     for path in device.files().into_iter().chain(authority(device)) {
         let (name, public) = (path.display(), authority(device) == Some(path));

@@ -3,8 +3,8 @@
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity, apply};
 use crate::read::read;
-use crate::sources::{SourceFile, Sources, Unreadable};
-use crate::surroundings::Surroundings;
+use crate::sources::{ConfigSources, SourceFile, UnreadableFile};
+use crate::surroundings::HostFacts;
 use crate::text;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,7 +17,7 @@ const ROUNDS_MAX: usize = 64;
 
 /// The changes that `--fix` should write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fixed {
+pub struct FixResult {
     /// The full text of each changed file.
     pub files: Vec<FixedFile>,
     /// The permissions to set, including those of otherwise unchanged files.
@@ -25,7 +25,7 @@ pub struct Fixed {
     /// The assumptions behind the fixes, one sentence each.
     pub assumptions: Vec<String>,
     /// All three files after the fixes.
-    pub sources: Sources,
+    pub sources: ConfigSources,
 }
 
 /// A file with its new text; wiped on drop, since it may hold keys.
@@ -62,7 +62,7 @@ pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
 }
 
 /// Applies fixes until none is left. Idempotent.
-pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
+pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
     let before = sources.plain();
     let odd = read(sources, around).diagnostics;
     let mut now = before.clone();
@@ -86,12 +86,15 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
         if !changed {
             // Joining lines can make CR the dominant line ending, so that a CR inside a comment would start a new line.
             // Discard the fixes in that case.
-            settled = !reading.diagnostics.iter().any(|found| text::is_odd(std::slice::from_ref(found), found.file));
+            settled = !reading
+                .diagnostics
+                .iter()
+                .any(|found| text::has_encoding_problem(std::slice::from_ref(found), found.file));
             break;
         }
     }
     if !settled {
-        unmend(&mut now, &before);
+        restore_texts(&mut now, &before);
         assumptions.clear();
     }
     if read(&now, around).diagnostics.iter().any(|d| d.code == "crc") {
@@ -104,16 +107,16 @@ pub fn fix(sources: &Sources, around: &Surroundings) -> Fixed {
         .into_iter()
         .filter_map(|kind| {
             let old = of_kind(&mut before.clone(), kind).map(|f| f.text.clone());
-            let after =
-                of_kind(&mut now, kind).filter(|f| text::is_odd(&odd, kind) || Some(&f.text) != old.as_ref())?;
+            let after = of_kind(&mut now, kind)
+                .filter(|f| text::has_encoding_problem(&odd, kind) || Some(&f.text) != old.as_ref())?;
             Some(FixedFile { kind, path: after.path.clone(), text: after.text.clone() })
         })
         .collect();
-    Fixed { files, chmod, assumptions, sources: now }
+    FixResult { files, chmod, assumptions, sources: now }
 }
 
 /// Restores the original texts, but keeps the corrected permissions.
-fn unmend(now: &mut Sources, sources: &Sources) {
+fn restore_texts(now: &mut ConfigSources, sources: &ConfigSources) {
     for kind in [FileKind::HaCf, FileKind::Haresources, FileKind::Authkeys] {
         if let (Some(file), Some(before)) = (of_kind(now, kind), of_kind(&mut sources.clone(), kind)) {
             file.text.clone_from(&before.text);
@@ -147,8 +150,8 @@ fn round(file: &mut SourceFile, kind: FileKind, found: &[Diagnostic], assumption
     }
 }
 
-fn of_kind(sources: &mut Sources, kind: FileKind) -> Option<&mut SourceFile> {
-    let slot: &mut Result<SourceFile, Unreadable> = match kind {
+fn of_kind(sources: &mut ConfigSources, kind: FileKind) -> Option<&mut SourceFile> {
+    let slot: &mut Result<SourceFile, UnreadableFile> = match kind {
         FileKind::HaCf => &mut sources.ha_cf,
         FileKind::Haresources => &mut sources.haresources,
         FileKind::Authkeys => &mut sources.authkeys,

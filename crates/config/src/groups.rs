@@ -15,33 +15,33 @@ mod warm;
 
 use crate::address::AddressSpec;
 use crate::called::labels;
-use crate::configuration::{Group, Resource, ResourceKind};
-use crate::diagnostic::{Diagnostic, Page, Severity, too_many};
-use crate::extension::About;
-use crate::groups::twice::Seen;
+use crate::configuration::{Resource, ResourceGroup, ResourceKind};
+use crate::diagnostic::{Diagnostic, Severity, SourceText, too_many};
+use crate::extension::ResourceOverrides;
+use crate::groups::twice::SeenResources;
 use crate::ha_cf::media::missing_interface;
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 use crate::lookup;
 use crate::suggest::nearest;
-use crate::surroundings::Surroundings;
+use crate::surroundings::HostFacts;
 use crate::words::Spanned;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use systole_core::{GroupId, GroupSettings, NodeName, Probing};
+use systole_core::{ArpProbeMode, GroupId, GroupSettings, NodeName};
 
 /// The maximum number of groups whose claims fit into a heartbeat.
 const GROUPS_MAX: usize = 1024;
 
 /// The groups, both as full definitions and as settings for the core.
 #[derive(Debug, Default)]
-pub(crate) struct Groups {
-    pub groups: Vec<Group>,
+pub(crate) struct BuiltGroups {
+    pub groups: Vec<ResourceGroup>,
     pub core: Vec<GroupSettings>,
     /// The groups that set their own `retries=`.
     pub retries: BTreeSet<GroupId>,
 }
 
-impl Groups {
+impl BuiltGroups {
     /// Sets each group's display name where it differs from the key. A label depends on the other groups too.
     fn set_labels(&mut self) {
         let mut labels = labels(&self.groups);
@@ -59,16 +59,16 @@ impl Groups {
 
 /// Builds the groups. Invalid parts are reported and skipped.
 pub(crate) fn make<'a>(
-    page: Page<'a>,
-    entries: &'a [Entry],
+    page: SourceText<'a>,
+    entries: &'a [GroupEntry],
     nodes: &[NodeName],
-    guards: copy::Guards,
-    around: &'a Surroundings,
+    guards: copy::ReplicaGuards,
+    around: &'a HostFacts,
     found: &'a mut Vec<Diagnostic>,
-) -> Groups {
+) -> BuiltGroups {
     let words = entries.iter().flat_map(|entry| &entry.words).map(|word| word.value.as_str()).collect();
-    let (groups, seen, is_pair) = (Groups::default(), Seen::default(), nodes.len() == 2);
-    let mut maker = Maker { page, around, guards, is_pair, found, words, groups, seen };
+    let (groups, seen, is_pair) = (BuiltGroups::default(), SeenResources::default(), nodes.len() == 2);
+    let mut maker = GroupBuilder { page, around, guards, is_pair, found, words, groups, seen };
     for entry in entries.iter().take(GROUPS_MAX) {
         if too_many(page, maker.found) {
             break;
@@ -91,36 +91,36 @@ pub(crate) fn make<'a>(
     maker.groups
 }
 
-struct Maker<'a> {
-    page: Page<'a>,
-    around: &'a Surroundings,
-    guards: copy::Guards,
+struct GroupBuilder<'a> {
+    page: SourceText<'a>,
+    around: &'a HostFacts,
+    guards: copy::ReplicaGuards,
     is_pair: bool,
     found: &'a mut Vec<Diagnostic>,
     /// All resources in the file, as written.
     words: BTreeSet<&'a str>,
-    groups: Groups,
-    seen: Seen,
+    groups: BuiltGroups,
+    seen: SeenResources,
 }
 
-impl Maker<'_> {
-    fn entry(&mut self, entry: &Entry, nodes: &[NodeName]) {
+impl GroupBuilder<'_> {
+    fn entry(&mut self, entry: &GroupEntry, nodes: &[NodeName]) {
         let Some(first) = entry.words.first() else { return };
         let key = first.value.clone();
         let id = GroupId::of_key(&key);
         // Report a duplicate group once, rather than once for each of its resources.
-        let fresh = !self.twin(entry, first, id);
+        let fresh = !self.report_duplicate_group(entry, first, id);
         let Some((mut resources, interfaces)) = self.resources(entry) else { return };
         let mut retries = entry.retries;
         warm::of_group(entry, &mut resources);
         for about in &entry.about {
             retries = about.retries.or(retries);
-            self.about(about, &mut resources);
+            self.apply_overrides(about, &mut resources);
         }
         if fresh {
-            self.once(entry, &resources, &key);
+            self.report_duplicate_resources(entry, &resources, &key);
         }
-        deaf::tell(self.page, entry, &resources, &self.around.catalogue, self.found);
+        deaf::check(self.page, entry, &resources, &self.around.catalogue, self.found);
         if retries.is_some() {
             self.groups.retries.insert(id);
         }
@@ -132,8 +132,8 @@ impl Maker<'_> {
         self.name(entry);
         // An ARP probe needs an address to probe.
         let addresses = resources.iter().any(|r| r.kind == ResourceKind::Address);
-        let probe = if addresses { Probing::On } else { Probing::Off };
-        let copy = self.copy(entry, &resources);
+        let probe = if addresses { ArpProbeMode::On } else { ArpProbeMode::Off };
+        let copy = self.replica_settings(entry, &resources);
         if order.len() > 1 {
             self.check_storage(entry, &resources, copy);
         }
@@ -146,18 +146,18 @@ impl Maker<'_> {
             interfaces,
             probe,
             retries,
-            once,
+            has_data: once,
             warm,
             follows: entry.follow.is_some(),
-            copy,
+            replica: copy,
         });
         let (name, home) = (entry.name.clone(), entry.home.clone());
         let follow = entry.follow.as_ref().map(|follow| follow.value.clone());
-        self.groups.groups.push(Group { id, key, name, home, line, resources, follow });
+        self.groups.groups.push(ResourceGroup { id, key, name, home, line, resources, follow });
     }
 
     /// The resources of a line and the interfaces that they need. `None` once there are too many diagnostics to go on.
-    fn resources(&mut self, entry: &Entry) -> Option<(Vec<Resource>, Vec<String>)> {
+    fn resources(&mut self, entry: &GroupEntry) -> Option<(Vec<Resource>, Vec<String>)> {
         let mut interfaces: Vec<String> = Vec::new();
         let mut resources = Vec::new();
         for word in &entry.words {
@@ -165,7 +165,7 @@ impl Maker<'_> {
                 return None;
             }
             let Some(mut resource) = self.resource(word) else { continue };
-            self.find_copy(&mut resource, word);
+            self.find_replica_script(&mut resource, word);
             let needs = self.inspect(&resource, word);
             if let Some(name) = needs.filter(|name| !interfaces.contains(name)) {
                 interfaces.push(name);
@@ -176,7 +176,7 @@ impl Maker<'_> {
     }
 
     /// Applies the options of a `#@ RESOURCE:` line to its resource.
-    fn about(&mut self, about: &About, resources: &mut [Resource]) {
+    fn apply_overrides(&mut self, about: &ResourceOverrides, resources: &mut [Resource]) {
         let name = &about.resource.value;
         let (base, place) = match name.rsplit_once('#') {
             Some((base, place)) => (base, place.parse::<usize>().ok()),
@@ -240,7 +240,7 @@ impl Maker<'_> {
             ResourceKind::MailTo => self.mail(resource, &word.span),
             ResourceKind::Lsb { .. } | ResourceKind::Systemd { .. } => {
                 self.arguments(resource, &word.span);
-                unit::tell(self.page, resource, &word.span, &self.around.catalogue, self.found);
+                unit::check(self.page, resource, &word.span, &self.around.catalogue, self.found);
             }
             ResourceKind::Ocf { .. } => self.ocf_arguments(resource, &word.span),
             ResourceKind::Apache | ResourceKind::ResourceD { .. } => {}

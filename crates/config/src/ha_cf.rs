@@ -6,26 +6,26 @@ mod pings;
 mod values;
 
 pub(crate) use joined::NodeLines;
-pub(crate) use values::truth;
+pub(crate) use values::parse_bool;
 
-use crate::configuration::{Logging, Medium, PingNode, Realtime};
-use crate::diagnostic::{Diagnostic, Page, Severity, too_many};
-use crate::directives::{DIRECTIVES, Directive, Effect, Form, directive};
-use crate::extension::fence::{self, Said};
-use crate::extension::notify::Receiver;
-use crate::extension::witness::Witness;
-use crate::extension::{self, HaCfWord, Usual};
-use crate::profile::Profile;
-use crate::suggest::{meant, nearest};
-use crate::surroundings::Surroundings;
+use crate::configuration::{LinkConfig, LoggingConfig, PingNode, RealtimeConfig};
+use crate::diagnostic::{Diagnostic, Severity, SourceText, too_many};
+use crate::directives::{DIRECTIVES, Directive, DirectiveSupport, ValueSyntax, directive};
+use crate::extension::fence::{self, FenceLine};
+use crate::extension::notify::NotifyTarget;
+use crate::extension::witness::WitnessConfig;
+use crate::extension::{self, HaCfSetting, ServiceDefaults};
+use crate::profile::TimingProfile;
+use crate::suggest::{nearest, unambiguous_match};
+use crate::surroundings::HostFacts;
 use crate::tokens::ExtensionLine;
-use crate::words::{Line, Spanned, Word, ha_cf_separator, lines, words};
+use crate::words::{SourceLine, SourceWord, Spanned, ha_cf_separator, lines, words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_core::{Failback, FastDead, NodeName, Probing};
+use systole_core::{ArpProbeMode, Failback, FastDead, NodeName};
 
 pub(crate) const LINE_END_MISSING: &str = "line-end-missing";
 
@@ -39,46 +39,46 @@ pub(crate) struct HaCf {
     /// The explicit values of keepalive, warntime, deadtime, initdead and deadping.
     pub times: BTreeMap<&'static str, Spanned<Duration>>,
     pub failback: Option<Failback>,
-    pub media: Vec<Spanned<Medium>>,
+    pub media: Vec<Spanned<LinkConfig>>,
     /// The file has a link directive, whether valid or not.
     pub media_tried: bool,
     pub pings: Vec<Spanned<PingNode>>,
-    pub logging: Logging,
-    pub realtime: Realtime,
+    pub logging: LoggingConfig,
+    pub realtime: RealtimeConfig,
     pub watchdog: Option<PathBuf>,
     pub environment: Vec<(String, String)>,
     /// `#@ probe` and `#@ expire`.
-    pub probe: Probing,
+    pub probe: ArpProbeMode,
     pub expire: bool,
     /// A line names `dopd`.
     pub dopd: bool,
     /// `#@ outside`.
     pub outside: bool,
     /// `#@ profile`.
-    pub profile: Option<Spanned<Profile>>,
+    pub profile: Option<Spanned<TimingProfile>>,
     /// `#@ fastdead`.
     pub fastdead: FastDead,
     /// `#@ witness`.
-    pub witness: Option<Spanned<Witness>>,
+    pub witness: Option<Spanned<WitnessConfig>>,
     /// `#@ fence`, `stonith` and `stonith_host`.
-    pub fences: Vec<Said>,
+    pub fences: Vec<FenceLine>,
     /// The most recent `udpport`.
     pub port: u16,
     /// The accumulated values of all `#@ web` lines.
     pub web: Vec<SocketAddr>,
-    pub notify: Vec<Receiver>,
+    pub notify: Vec<NotifyTarget>,
     /// `#@ monitor`, `timeout`, `retries`, `stop-fail`.
-    pub services: Usual,
+    pub services: ServiceDefaults,
 }
 
 /// Parses ha.cf, adding diagnostics to `found`.
-pub(crate) fn parse(page: Page<'_>, around: &Surroundings, found: &mut Vec<Diagnostic>) -> HaCf {
+pub(crate) fn parse(page: SourceText<'_>, around: &HostFacts, found: &mut Vec<Diagnostic>) -> HaCf {
     parse_with(page, around, NodeLines::Split, found)
 }
 
 pub(crate) fn parse_with(
-    page: Page<'_>,
-    around: &Surroundings,
+    page: SourceText<'_>,
+    around: &HostFacts,
     node_lines: NodeLines,
     found: &mut Vec<Diagnostic>,
 ) -> HaCf {
@@ -89,11 +89,11 @@ pub(crate) fn parse_with(
         media: Vec::new(),
         media_tried: false,
         pings: Vec::new(),
-        logging: Logging { facility: None, logfile: None, debugfile: None, debug: 0 },
-        realtime: Realtime { enabled: true, priority: None },
+        logging: LoggingConfig { facility: None, logfile: None, debugfile: None, debug: 0 },
+        realtime: RealtimeConfig { enabled: true, priority: None },
         watchdog: None,
         environment: Vec::new(),
-        probe: Probing::On,
+        probe: ArpProbeMode::On,
         expire: true,
         outside: true,
         dopd: false,
@@ -104,10 +104,10 @@ pub(crate) fn parse_with(
         port: 694,
         web: Vec::new(),
         notify: Vec::new(),
-        services: Usual::default(),
+        services: ServiceDefaults::default(),
     };
     let given = BTreeMap::new();
-    let mut parser = Parser { page, around, found, file, given, baud: 19200, node_lines };
+    let mut parser = HaCfParser { page, around, found, file, given, baud: 19200, node_lines };
     let (mut after_comment, mut before) = (false, None);
     for line in lines(page.text) {
         if too_many(page, parser.found) {
@@ -126,9 +126,9 @@ pub(crate) fn parse_with(
     parser.file
 }
 
-struct Parser<'a> {
-    page: Page<'a>,
-    around: &'a Surroundings,
+struct HaCfParser<'a> {
+    page: SourceText<'a>,
+    around: &'a HostFacts,
     found: &'a mut Vec<Diagnostic>,
     file: HaCf,
     /// The last position of each single-valued directive or setting.
@@ -137,8 +137,8 @@ struct Parser<'a> {
     node_lines: NodeLines,
 }
 
-impl Parser<'_> {
-    fn line(&mut self, line: Line<'_>, after_comment: bool) {
+impl HaCfParser<'_> {
+    fn line(&mut self, line: SourceLine<'_>, after_comment: bool) {
         if let Some(line) = ExtensionLine::of(line) {
             let setting = line.parse(self.found, |found| extension::ha_cf(self.page, &line, &self.around.users, found));
             if setting.is_some()
@@ -148,18 +148,18 @@ impl Parser<'_> {
                 self.warn_if_repeated(name, &first.word);
             }
             match setting {
-                Some(HaCfWord::Probe(probe)) => self.file.probe = probe,
-                Some(HaCfWord::Expire(expire)) => self.file.expire = expire,
-                Some(HaCfWord::Outside(outside)) => self.file.outside = outside,
-                Some(HaCfWord::Profile(profile)) => self.file.profile = Some(profile),
-                Some(HaCfWord::FastDead(fastdead)) => self.file.fastdead = fastdead,
-                Some(HaCfWord::PingGateway(word)) => self.ping_gateway(&word),
-                Some(HaCfWord::Witness(witness)) => self.witness(witness),
-                Some(HaCfWord::Fence(said)) => self.file.fences.push(*said),
-                Some(HaCfWord::Web(none)) if none.is_empty() => self.file.web.clear(),
-                Some(HaCfWord::Web(places)) => self.file.web.extend(places),
-                Some(HaCfWord::Notify(receivers)) => self.file.notify.extend(receivers),
-                Some(HaCfWord::Services(usual)) => self.file.services.add(*usual),
+                Some(HaCfSetting::Probe(probe)) => self.file.probe = probe,
+                Some(HaCfSetting::Expire(expire)) => self.file.expire = expire,
+                Some(HaCfSetting::Outside(outside)) => self.file.outside = outside,
+                Some(HaCfSetting::Profile(profile)) => self.file.profile = Some(profile),
+                Some(HaCfSetting::FastDead(fastdead)) => self.file.fastdead = fastdead,
+                Some(HaCfSetting::PingGateway(word)) => self.ping_gateway(&word),
+                Some(HaCfSetting::Witness(witness)) => self.witness(witness),
+                Some(HaCfSetting::Fence(said)) => self.file.fences.push(*said),
+                Some(HaCfSetting::Web(none)) if none.is_empty() => self.file.web.clear(),
+                Some(HaCfSetting::Web(places)) => self.file.web.extend(places),
+                Some(HaCfSetting::Notify(receivers)) => self.file.notify.extend(receivers),
+                Some(HaCfSetting::Services(usual)) => self.file.services.add(*usual),
                 None => {}
             }
             return;
@@ -177,7 +177,7 @@ impl Parser<'_> {
         let mut all = joined::statements(found.clone());
         if all.len() > 1
             && self.node_lines == NodeLines::Whole
-            && directive(&first.text).is_some_and(|d| d.form == Form::Nodes)
+            && directive(&first.text).is_some_and(|d| d.form == ValueSyntax::Nodes)
         {
             let message = "a name in this `node` line looks like a directive, but is treated as a node; use one `node` \
                  line per node";
@@ -199,7 +199,7 @@ impl Parser<'_> {
         }
     }
 
-    fn witness(&mut self, witness: Spanned<Witness>) {
+    fn witness(&mut self, witness: Spanned<WitnessConfig>) {
         if self.file.witness.as_ref().is_some_and(|first| first.value != witness.value) {
             let diagnostic =
                 self.page.at(Severity::Error, "bad-witness", &witness.span, "only one witness can be configured");
@@ -209,7 +209,7 @@ impl Parser<'_> {
     }
 
     /// Warns about several directives on one line, with a fix that inserts the line breaks.
-    fn joined(&mut self, all: &[Vec<Word>]) {
+    fn joined(&mut self, all: &[Vec<SourceWord>]) {
         let (mut edits, mut begin) = (Vec::new(), Vec::new());
         for two in all.windows(2) {
             let (Some(last), Some(first)) = (two[0].last(), two[1].first()) else { continue };
@@ -227,7 +227,7 @@ impl Parser<'_> {
         self.found.push(self.page.fixed(diagnostic, edits, assumption));
     }
 
-    fn unknown(&mut self, word: &Word, line: Line<'_>, after_comment: bool) {
+    fn unknown(&mut self, word: &SourceWord, line: SourceLine<'_>, after_comment: bool) {
         let page = self.page;
         let base = |message: String| page.at(Severity::Error, "unknown-directive", &word.span, message);
         let names = || DIRECTIVES.iter().map(|d| d.name);
@@ -236,7 +236,7 @@ impl Parser<'_> {
             Some(near) => {
                 let diagnostic =
                     base(format!("unknown directive `{}`", word.text)).label(format!("did you mean `{near}`?"));
-                match meant(&word.text, names()) {
+                match unambiguous_match(&word.text, names()) {
                     Some(meant) => page.renamed(diagnostic, &word.span, meant),
                     None => diagnostic.note("correct the directive, or comment it out with `#`"),
                 }
@@ -270,7 +270,7 @@ impl Parser<'_> {
         });
     }
 
-    fn directive(&mut self, directive: &'static Directive, word: &Word, values: &[Word]) {
+    fn directive(&mut self, directive: &'static Directive, word: &SourceWord, values: &[SourceWord]) {
         if values.is_empty() {
             let message = format!("`{}` needs a value", directive.name);
             let mut diagnostic =
@@ -281,18 +281,18 @@ impl Parser<'_> {
             self.found.push(diagnostic);
             return;
         }
-        if !directive.adds_up() {
+        if !directive.is_repeatable() {
             self.warn_if_repeated(directive.name, word);
         }
         if self.helper(directive, word, values) {
             return;
         }
         match directive.effect {
-            Effect::Works(_) if directive.fences() => {
+            DirectiveSupport::Works(_) if directive.fences() => {
                 self.file.fences.extend(fence::stonith(self.page, word, values.last().unwrap_or(word), self.found));
             }
-            Effect::Works(_) => self.value(directive, word, values),
-            Effect::Needless(why) => {
+            DirectiveSupport::Works(_) => self.value(directive, word, values),
+            DirectiveSupport::Needless(why) => {
                 if self.plausible(directive, values) {
                     let message = format!("`{}` has no effect: {why}", directive.name);
                     self.found.push(
@@ -300,18 +300,18 @@ impl Parser<'_> {
                     );
                 }
             }
-            Effect::Missing(what) => {
+            DirectiveSupport::Missing(what) => {
                 let message = format!("`{}` has no effect: {what}", directive.name);
                 self.found.push(
                     self.page.at(Severity::Warning, "not-supported", &word.span, message).label("this line is ignored"),
                 );
             }
-            Effect::Refused(instead) => self.refused(directive, word, values, instead),
+            DirectiveSupport::Refused(instead) => self.refused(directive, word, values, instead),
         }
     }
 
-    fn refused(&mut self, directive: &Directive, word: &Word, values: &[Word], instead: &str) {
-        if let Form::Only(allowed) = directive.form
+    fn refused(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord], instead: &str) {
+        if let ValueSyntax::Only(allowed) = directive.form
             && values.iter().all(|v| allowed.contains(&v.text.to_ascii_lowercase().as_str()))
         {
             return;
@@ -324,7 +324,7 @@ impl Parser<'_> {
     }
 
     /// Warns if a single-valued directive or setting is repeated. The last value wins, as in Heartbeat.
-    fn warn_if_repeated(&mut self, name: &'static str, word: &Word) {
+    fn warn_if_repeated(&mut self, name: &'static str, word: &SourceWord) {
         if let Some(earlier) = self.given.insert(name, word.span.clone()) {
             let line = self.page.place(&earlier, crate::words::printable).line;
             let message = format!("`{name}` is already set on line {line}; this line overrides it");
@@ -335,7 +335,7 @@ impl Parser<'_> {
 
     /// Returns the value of a single-valued directive. If there are several, warns and uses the last, as Heartbeat
     /// does.
-    fn last<'w>(&mut self, directive: &Directive, values: &'w [Word]) -> Option<&'w Word> {
+    fn last<'w>(&mut self, directive: &Directive, values: &'w [SourceWord]) -> Option<&'w SourceWord> {
         let (last, before) = values.split_last()?;
         if let Some(first) = before.first() {
             let message = format!("`{}` takes one value; only the last one is used", directive.name);
@@ -344,7 +344,7 @@ impl Parser<'_> {
                 .page
                 .at(Severity::Warning, "several-values", &span, message)
                 .label(format!("`{}` is used", last.text));
-            if self.page.text.get(first.span.end) == Some(&b',') && directive.form == Form::Time {
+            if self.page.text.get(first.span.end) == Some(&b',') && directive.form == ValueSyntax::Time {
                 diagnostic = diagnostic.note("a comma separates values; use a point for decimals");
             }
             self.found.push(diagnostic);
@@ -352,7 +352,13 @@ impl Parser<'_> {
         Some(last)
     }
 
-    fn complain(&mut self, code: &'static str, word: &Word, message: impl Into<String>, label: impl Into<String>) {
+    fn report_error(
+        &mut self,
+        code: &'static str,
+        word: &SourceWord,
+        message: impl Into<String>,
+        label: impl Into<String>,
+    ) {
         self.found.push(self.page.at(Severity::Error, code, &word.span, message).label(label));
     }
 
@@ -362,7 +368,7 @@ impl Parser<'_> {
 }
 
 /// Builds the error for a word with control characters or invalid UTF-8.
-pub(crate) fn unprintable(page: Page<'_>, word: &Word) -> Diagnostic {
+pub(crate) fn unprintable(page: SourceText<'_>, word: &SourceWord) -> Diagnostic {
     page.at(Severity::Error, "unprintable", &word.span, "this word contains control characters or invalid UTF-8")
         .label("the invalid bytes are shown as `?`")
         .note("retype the word; such bytes are allowed only in comments")

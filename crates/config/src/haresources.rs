@@ -3,25 +3,25 @@
 mod first;
 mod joined;
 
-use crate::diagnostic::{Diagnostic, Fix, Page, Severity, too_many};
-use crate::extension::{self, About, GroupWord};
+use crate::diagnostic::{Diagnostic, Severity, SourceText, SuggestedFix, too_many};
+use crate::extension::{self, GroupOption, ResourceOverrides};
 use crate::ha_cf::unprintable;
-use crate::surroundings::Catalogue;
+use crate::surroundings::ResourceCatalogue;
 use crate::tokens::ExtensionLine;
-use crate::watching::Check;
-use crate::words::{Line, Spanned, Word, blank, lines, words};
+use crate::watching::CheckSpec;
+use crate::words::{SourceLine, SourceWord, Spanned, blank, lines, words};
 use crate::{lookup, nodes};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
-use systole_core::{NodeName, Retries};
+use systole_core::{NodeName, RetryLimit};
 
 /// Longest physical line in bytes; a longer group is continued with `\`.
 const LINE_MAX: usize = 16 * 1024;
 
 /// A logical line, with its continuation lines and `#@` settings.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct GroupEntry {
     pub home: NodeName,
     pub home_span: Range<usize>,
     /// The resources with their arguments. Spaces around `::` are removed.
@@ -29,27 +29,27 @@ pub(crate) struct Entry {
     /// `#@ name=`.
     pub name: Option<String>,
     /// `#@ retries=`.
-    pub retries: Option<Retries>,
+    pub retries: Option<RetryLimit>,
     /// `#@ warm=`.
     pub warm: Option<Spanned<bool>>,
     /// `#@ follow=`.
-    pub follow: Option<Spanned<Check>>,
+    pub follow: Option<Spanned<CheckSpec>>,
     /// `#@ nodes=`, as written.
     pub nodes: Option<Spanned<String>>,
     /// `#@ RESOURCE: ...`.
-    pub about: Vec<About>,
+    pub about: Vec<ResourceOverrides>,
     /// The file offset just after the last word.
     end: usize,
 }
 
-impl Entry {
-    fn new(home: NodeName, home_span: Range<usize>, words: Vec<Spanned<String>>, end: usize) -> Entry {
+impl GroupEntry {
+    fn new(home: NodeName, home_span: Range<usize>, words: Vec<Spanned<String>>, end: usize) -> GroupEntry {
         let (name, retries, warm, follow, about) = (None, None, None, None, Vec::new());
-        Entry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
+        GroupEntry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
     }
 
     /// Returns whether the entry is a single physical line without `#@` settings.
-    pub fn is_alone(&self, page: Page<'_>) -> bool {
+    pub fn is_single_line(&self, page: SourceText<'_>) -> bool {
         let text = page.text.get(self.home_span.start..self.end).unwrap_or_default();
         let said = self.name.is_some() || self.retries.is_some() || self.warm.is_some() || self.follow.is_some();
         let said = said || self.nodes.is_some();
@@ -59,12 +59,12 @@ impl Entry {
 
 /// Parses the file. If `nodes` is empty because ha.cf is missing or invalid, any valid node name is accepted.
 pub(crate) fn parse(
-    page: Page<'_>,
+    page: SourceText<'_>,
     nodes: &[NodeName],
-    catalogue: &Catalogue,
+    catalogue: &ResourceCatalogue,
     found: &mut Vec<Diagnostic>,
-) -> Vec<Entry> {
-    let mut parser = Parser {
+) -> Vec<GroupEntry> {
+    let mut parser = HaresourcesParser {
         page,
         nodes,
         catalogue,
@@ -85,27 +85,27 @@ pub(crate) fn parse(
     if let Some(words) = parser.pending.take() {
         parser.entry(&words);
     }
-    parser.settle_guesses();
+    parser.drop_ambiguous_fixes();
     parser.carriage_returns();
     parser.entries
 }
 
 /// The service addresses of all groups in the file.
 pub(crate) fn addresses(text: &[u8]) -> BTreeSet<IpAddr> {
-    let nothing = Catalogue::default();
-    let of_line = |line: Line<'_>| words(line.code().bytes, line.start, blank);
+    let nothing = ResourceCatalogue::default();
+    let of_line = |line: SourceLine<'_>| words(line.code().bytes, line.start, blank);
     let found = lines(text).flat_map(of_line).filter_map(|word| lookup::resource(&word.text, &nothing).ok()?.address());
     found.map(|spec| spec.ip).collect()
 }
 
-struct Parser<'a> {
-    page: Page<'a>,
+struct HaresourcesParser<'a> {
+    page: SourceText<'a>,
     nodes: &'a [NodeName],
-    catalogue: &'a Catalogue,
+    catalogue: &'a ResourceCatalogue,
     found: &'a mut Vec<Diagnostic>,
-    entries: Vec<Entry>,
+    entries: Vec<GroupEntry>,
     /// Words of lines that ended in `\`.
-    pending: Option<Vec<Word>>,
+    pending: Option<Vec<SourceWord>>,
     /// The previous line is a comment.
     after_comment: bool,
     /// The diagnostics whose fix guesses the first node as home: each one's index in `found`, and the word that it
@@ -115,8 +115,8 @@ struct Parser<'a> {
     named: bool,
 }
 
-impl Parser<'_> {
-    fn line(&mut self, line: Line<'_>) {
+impl HaresourcesParser<'_> {
+    fn line(&mut self, line: SourceLine<'_>) {
         if line.bytes.len() > LINE_MAX {
             let message = format!("this line is longer than {LINE_MAX} bytes");
             let diagnostic = self.page.at(Severity::Error, "line-too-long", &(line.start..line.start), message);
@@ -173,12 +173,12 @@ impl Parser<'_> {
         };
         for word in understood {
             let repeated = match word {
-                GroupWord::Name(name) => entry.name.replace(name).map(|_| "name"),
-                GroupWord::Retries(retries) => entry.retries.replace(retries).map(|_| "retries"),
-                GroupWord::Warm(warm) => entry.warm.replace(warm).map(|_| "warm"),
-                GroupWord::Follow(follow) => entry.follow.replace(follow).map(|_| "follow"),
-                GroupWord::Nodes(nodes) => entry.nodes.replace(nodes).map(|_| "nodes"),
-                GroupWord::About(about) => {
+                GroupOption::Name(name) => entry.name.replace(name).map(|_| "name"),
+                GroupOption::Retries(retries) => entry.retries.replace(retries).map(|_| "retries"),
+                GroupOption::Warm(warm) => entry.warm.replace(warm).map(|_| "warm"),
+                GroupOption::Follow(follow) => entry.follow.replace(follow).map(|_| "follow"),
+                GroupOption::Nodes(nodes) => entry.nodes.replace(nodes).map(|_| "nodes"),
+                GroupOption::About(about) => {
                     entry.about.push(*about);
                     None
                 }
@@ -188,14 +188,17 @@ impl Parser<'_> {
             {
                 let message = format!("`{name}=` is set twice for this group; the last value is used");
                 // The line may also contain a URL with a password.
-                let at =
-                    if line.tokens.iter().any(|token| token.raw.contains('@')) { Page::at_masked } else { Page::at };
+                let at = if line.tokens.iter().any(|token| token.raw.contains('@')) {
+                    SourceText::at_masked
+                } else {
+                    SourceText::at
+                };
                 self.found.push(at(&self.page, Severity::Warning, "given-twice", &line.marker, message));
             }
         }
     }
 
-    fn entry(&mut self, all: &[Word]) {
+    fn entry(&mut self, all: &[SourceWord]) {
         let Some(first) = all.first() else { return };
         if let Some(word) = all.iter().find(|word| !word.clean) {
             self.found.push(unprintable(self.page, word));
@@ -223,7 +226,7 @@ impl Parser<'_> {
         }
     }
 
-    fn add(&mut self, home: NodeName, first: &Word, all: &[Word], end: usize) {
+    fn add(&mut self, home: NodeName, first: &SourceWord, all: &[SourceWord], end: usize) {
         let words = self.join(all.get(1..).unwrap_or_default());
         if words.is_empty() {
             let message = format!("the group for node `{}` has no resources", first.text);
@@ -234,11 +237,11 @@ impl Parser<'_> {
                     .note("for example: IPaddr2::192.168.1.236/24/eth0:0 apache2"),
             );
         }
-        self.entries.push(Entry::new(home, first.span.clone(), words, end));
+        self.entries.push(GroupEntry::new(home, first.span.clone(), words, end));
     }
 
     /// Joins resources with their arguments. A space around `::` is reported and removed.
-    fn join(&mut self, all: &[Word]) -> Vec<Spanned<String>> {
+    fn join(&mut self, all: &[SourceWord]) -> Vec<Spanned<String>> {
         let mut joined: Vec<Spanned<String>> = Vec::new();
         for word in all {
             let apart = joined.last_mut().filter(|last| word.text.starts_with("::") || last.value.ends_with("::"));
@@ -277,7 +280,9 @@ impl Parser<'_> {
         let message = "the file has Windows line endings (CR LF); Heartbeat would read the CR as part of the last word";
         let diagnostic = self.page.at(Severity::Warning, "carriage-return", &(*first..*first), message);
         let edits = ends.iter().map(|end| (*end..end + 1, String::new())).collect();
-        self.found
-            .push(Diagnostic { fix: Some(Fix { edits, assumption: String::new(), renamed: None }), ..diagnostic });
+        self.found.push(Diagnostic {
+            fix: Some(SuggestedFix { edits, assumption: String::new(), renamed: None }),
+            ..diagnostic
+        });
     }
 }

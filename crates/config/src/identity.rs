@@ -23,9 +23,11 @@ impl Resource {
                 Some(own.map_or_else(|| "apache2".to_owned(), |file| format!("apache2::{file}")))
             }
             ResourceKind::Systemd { unit } => {
-                Some(services::usual(unit.strip_suffix(".service").unwrap_or(unit)).to_owned())
+                Some(services::canonical_name(unit.strip_suffix(".service").unwrap_or(unit)).to_owned())
             }
-            ResourceKind::Lsb { path } => Some(services::usual(&path.file_name()?.to_string_lossy()).to_owned()),
+            ResourceKind::Lsb { path } => {
+                Some(services::canonical_name(&path.file_name()?.to_string_lossy()).to_owned())
+            }
             ResourceKind::ResourceD { path } => Some(
                 std::iter::once(path.display().to_string())
                     .chain(self.arguments.clone())
@@ -47,13 +49,19 @@ impl Resource {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::Watching;
+    use crate::ServiceOptions;
 
     fn of(kind: ResourceKind, arguments: &str) -> String {
         let arguments = arguments.split_whitespace().map(str::to_owned).collect();
-        Resource { word: "as it is written".into(), kind, arguments, watching: Watching::default(), copy: None }
-            .identity()
-            .unwrap()
+        Resource {
+            word: "as it is written".into(),
+            kind,
+            arguments,
+            watching: ServiceOptions::default(),
+            replica_script: None,
+        }
+        .identity()
+        .unwrap()
     }
 
     #[test]

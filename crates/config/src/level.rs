@@ -3,12 +3,12 @@
 
 mod text;
 
-use crate::configuration::{Configuration, Group, Medium, Resource};
+use crate::configuration::{Configuration, LinkConfig, Resource, ResourceGroup};
 use crate::groups::storage;
 use crate::line::keeps_up;
 use crate::watching::StopFail;
-use systole_core::level::{GroupSafeguards, Safeguards, Storage};
-use systole_core::{GroupSettings, LinkName, Probing};
+use systole_core::level::{GroupSafeguards, Safeguards, StorageKind};
+use systole_core::{ArpProbeMode, GroupSettings, LinkName};
 
 pub use text::{because, fault, line, means};
 
@@ -17,17 +17,17 @@ impl Configuration {
     pub fn safeguards(&self) -> Safeguards {
         let core = &self.core;
         let mut links: Vec<LinkName> = Vec::new();
-        for link in self.media.iter().map(Medium::link) {
+        for link in self.links.iter().map(LinkConfig::link) {
             if !links.contains(&link) {
                 links.push(link);
             }
         }
-        let slow = self.media.iter().filter(|medium| !keeps_up(medium, core.groups.len(), &core.timing));
+        let slow = self.links.iter().filter(|medium| !keeps_up(medium, core.groups.len(), &core.timing));
         Safeguards {
             nodes: core.nodes.len(),
             timing: core.timing,
             links,
-            slow_links: slow.map(Medium::link).collect(),
+            slow_links: slow.map(LinkConfig::link).collect(),
             expire: self.expire,
             quorum: core.third.is_some(),
             fences: core.nodes.len() > 1 && core.nodes.iter().all(|node| core.fenced.contains(node)),
@@ -35,26 +35,28 @@ impl Configuration {
         }
     }
 
-    fn of_group(&self, settings: &GroupSettings, group: &Group) -> GroupSafeguards {
+    fn of_group(&self, settings: &GroupSettings, group: &ResourceGroup) -> GroupSafeguards {
         let ignores_failed_stop =
             |resource: &Resource| resource.watching.stop_fail.or(self.watching.stop_fail) == Some(StopFail::Ignore);
         GroupSafeguards {
             label: settings.label().to_owned(),
             nodes: settings.nodes.clone(),
             interfaces: self.interfaces_of(settings, group).into_iter().map(LinkName::from).collect(),
-            probed: settings.probe == Probing::On,
-            needs_grant: settings.copy.is_some(),
-            storage: match storage::of(&group.resources, settings.copy, settings.follows) {
-                Storage::SharedDisk if group.resources.iter().any(ignores_failed_stop) => Storage::UnsafeSharedDisk,
+            probed: settings.probe == ArpProbeMode::On,
+            needs_grant: settings.replica.is_some(),
+            storage: match storage::of(&group.resources, settings.replica, settings.follows) {
+                StorageKind::SharedDisk if group.resources.iter().any(ignores_failed_stop) => {
+                    StorageKind::UnsafeSharedDisk
+                }
                 storage => storage,
             },
         }
     }
 
     /// Returns the interfaces of a group's addresses. If they are unknown, assumes the first network link in ha.cf.
-    pub fn interfaces_of(&self, settings: &GroupSettings, group: &Group) -> Vec<String> {
+    pub fn interfaces_of(&self, settings: &GroupSettings, group: &ResourceGroup) -> Vec<String> {
         if settings.interfaces.is_empty() && group.resources.iter().any(|resource| resource.address().is_some()) {
-            return self.media.iter().find_map(Medium::device).map(str::to_owned).into_iter().collect();
+            return self.links.iter().find_map(LinkConfig::device).map(str::to_owned).into_iter().collect();
         }
         settings.interfaces.clone()
     }

@@ -1,7 +1,7 @@
 //! Parses ha.cf, haresources and authkeys into a [`Configuration`], or into diagnostics with source positions and
 //! fixes.
 //!
-//! The crate does no IO: the caller passes the files as [`Sources`] and the facts about the host as [`Surroundings`].
+//! The crate does no IO: the caller passes the files as [`ConfigSources`] and the facts about the host as [`HostFacts`].
 //! Start at [`read()`] and [`fix()`].
 #![forbid(unsafe_code)]
 
@@ -45,27 +45,28 @@ pub mod watching;
 mod words;
 
 pub use address::{AddressError, AddressSpec};
-pub use authkeys::{AuthKeys, Key, KeyName, Method, Protection, Rotation, RotationError};
-pub use called::{called, labels, service_names};
-pub use changes::{Changes, Ended};
+pub use authkeys::{AuthKey, AuthKeys, AuthMethod, KeyName, KeyRotation, KeySummary, RotationError};
+pub use called::{group_aliases, labels, service_names};
+pub use changes::{ResourceChanges, StoppedResource};
 pub use common::{common_lines, former_common_lines};
 pub use configuration::{
-    Configuration, GATEWAY, Group, LogTarget, Logging, Medium, PingNode, Realtime, Resource, ResourceKind,
+    Configuration, GATEWAY, LinkConfig, LogTarget, LoggingConfig, PingNode, RealtimeConfig, Resource, ResourceGroup,
+    ResourceKind,
 };
-pub use diagnostic::{Diagnostic, FileKind, Fix, Place, Severity};
-pub use edited::{Edited, edited};
-pub use extension::fence::{self, Fence};
-pub use extension::notify::{Hook, HookFormat, Receiver};
-pub use extension::table::{EXTENSIONS, Extension, Place as ExtensionPlace};
-pub use extension::witness::{Etcd, Folder, Witness};
+pub use diagnostic::{Diagnostic, FileKind, Severity, SourceLocation, SuggestedFix};
+pub use edited::{FileDifference, edited};
+pub use extension::fence::{self, NodeFence};
+pub use extension::notify::{NotifyTarget, Webhook, WebhookFormat};
+pub use extension::table::{EXTENSIONS, Extension, SettingScope as ExtensionPlace};
+pub use extension::witness::{EtcdConfig, StoreLocation, WitnessConfig};
 pub use fencing::{paths_of_fences, unknown_fence_nodes};
-pub use fix::{Fixed, FixedFile, fix};
+pub use fix::{FixResult, FixedFile, fix};
 pub use nodes::find as find_node;
-pub use profile::Profile;
-pub use read::{Reading, read, read_authkeys};
-pub use sources::{FILE_MAX, SourceFile, Sources, Unreadable, Why};
-pub use surroundings::{Catalogue, DirectoryFact, InterfaceFact, Surroundings};
+pub use profile::TimingProfile;
+pub use read::{ParseResult, read, read_authkeys};
+pub use sources::{ConfigSources, FILE_MAX, FileReadError, SourceFile, UnreadableFile};
+pub use surroundings::{DirectoryFact, HostFacts, InterfaceFact, ResourceCatalogue};
 pub use text::{first_line, plain_text};
-pub use third::Duty;
-pub use watching::Watching;
+pub use third::WitnessedCluster;
+pub use watching::ServiceOptions;
 pub use words::printable;

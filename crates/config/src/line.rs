@@ -1,7 +1,7 @@
 //! Detects serial links that are too slow for the configured deadtime.
 
-use crate::configuration::Medium;
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::configuration::LinkConfig;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::with_unit;
 use crate::ha_cf::HaCf;
 use std::time::Duration;
@@ -14,25 +14,25 @@ const BEAT_BITS: u64 = 3000;
 const GROUP_BITS: u64 = 170;
 
 /// Returns the time to transmit one heartbeat.
-fn takes(baud: u32, groups: usize) -> Duration {
+fn transmit_time(baud: u32, groups: usize) -> Duration {
     let bits = BEAT_BITS + GROUP_BITS * u64::try_from(groups).unwrap_or_default();
     Duration::from_millis(bits * 1000 / u64::from(baud.max(1)))
 }
 
 /// Returns whether the link carries at least two heartbeats per deadtime, so that one may be lost.
-pub(crate) fn keeps_up(medium: &Medium, groups: usize, timing: &Timing) -> bool {
-    let Medium::Serial { baud, .. } = medium else { return true };
-    takes(*baud, groups) * 2 <= timing.deadtime()
+pub(crate) fn keeps_up(medium: &LinkConfig, groups: usize, timing: &Timing) -> bool {
+    let LinkConfig::Serial { baud, .. } = medium else { return true };
+    transmit_time(*baud, groups) * 2 <= timing.deadtime()
 }
 
 /// Warns about slow serial links. If only such a link remained, the nodes would declare each other dead.
-pub(crate) fn check(page: Page<'_>, file: &HaCf, groups: usize, timing: &Timing, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(page: SourceText<'_>, file: &HaCf, groups: usize, timing: &Timing, found: &mut Vec<Diagnostic>) {
     for medium in file.media.iter().filter(|medium| !keeps_up(&medium.value, groups, timing)) {
-        let Medium::Serial { tty, baud } = &medium.value else { continue };
+        let LinkConfig::Serial { tty, baud } = &medium.value else { continue };
         let (tty, deadtime) = (tty.display(), with_unit(timing.deadtime()));
         let message = format!(
             "serial link {tty} is too slow for a deadtime of {deadtime}: one heartbeat takes {} at {baud} baud",
-            with_unit(takes(*baud, groups))
+            with_unit(transmit_time(*baud, groups))
         );
         found.push(
             page.at(Severity::Warning, "line-too-slow", &medium.span, message)

@@ -3,8 +3,8 @@
 use crate::configuration::{Resource, ResourceKind};
 use crate::services;
 use crate::suggest::{self, nearest};
-use crate::surroundings::Catalogue;
-use crate::watching::Watching;
+use crate::surroundings::ResourceCatalogue;
+use crate::watching::ServiceOptions;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The names of the built-in resources.
@@ -18,7 +18,7 @@ const KINDS: [&str; 3] = ["systemd", "lsb", "ocf"];
 
 /// The reason why a resource cannot be resolved on this host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NotFound {
+pub(crate) struct UnknownResource {
     pub why: String,
     /// The suggested correction.
     pub meant: Option<String>,
@@ -28,9 +28,15 @@ pub(crate) struct NotFound {
 }
 
 /// Resolves a resource such as `IPaddr2::192.168.1.236/24/eth0:0`.
-pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, NotFound> {
+pub(crate) fn resource(word: &str, catalogue: &ResourceCatalogue) -> Result<Resource, UnknownResource> {
     let made = |kind, arguments| {
-        Ok(Resource { word: word.to_owned(), kind, arguments, watching: Watching::default(), copy: None })
+        Ok(Resource {
+            word: word.to_owned(),
+            kind,
+            arguments,
+            watching: ServiceOptions::default(),
+            replica_script: None,
+        })
     };
     if is_bare_address(word) {
         return made(ResourceKind::Address, vec![word.to_owned()]);
@@ -64,9 +70,12 @@ pub(crate) fn resource(word: &str, catalogue: &Catalogue) -> Result<Resource, No
 }
 
 /// Heartbeat's script `Filesystem` only calls the OCF agent, so the agent is used where that script is missing.
-fn filesystem(arguments: &[String], catalogue: &Catalogue) -> Result<(ResourceKind, Vec<String>), NotFound> {
+fn filesystem(
+    arguments: &[String],
+    catalogue: &ResourceCatalogue,
+) -> Result<(ResourceKind, Vec<String>), UnknownResource> {
     let refused = |why: &str, note: &str| {
-        Err(NotFound { why: why.to_owned(), meant: None, sure: false, notes: vec![note.to_owned()] })
+        Err(UnknownResource { why: why.to_owned(), meant: None, sure: false, notes: vec![note.to_owned()] })
     };
     let (provider, agent) = ("heartbeat".to_owned(), "Filesystem".to_owned());
     if !catalogue.ocf.contains(&(provider.clone(), agent.clone())) {
@@ -86,18 +95,24 @@ fn filesystem(arguments: &[String], catalogue: &Catalogue) -> Result<(ResourceKi
 }
 
 /// Returns whether the word resolves to a resource, or has the syntax of one.
-pub(crate) fn looks_like_resource(word: &str, catalogue: &Catalogue) -> bool {
+pub(crate) fn looks_like_resource(word: &str, catalogue: &ResourceCatalogue) -> bool {
     word.contains("::") || word.contains(':') || is_bare_address(word) || resource(word, catalogue).is_ok()
 }
 
-fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalogue) -> Result<ResourceKind, NotFound> {
+fn explicit(
+    scheme: &str,
+    rest: &str,
+    name: &str,
+    word: &str,
+    catalogue: &ResourceCatalogue,
+) -> Result<ResourceKind, UnknownResource> {
     if let Some(masked) = masked(rest, catalogue).filter(|_| scheme == "systemd") {
         return Err(masked);
     }
     let missing = |why: String, rest: &str, known: Vec<&str>| {
         let whole = |meant: &str| format!("{scheme}:{meant}{}", word.get(name.len()..).unwrap_or_default());
-        let sure = suggest::meant(rest, known.iter().copied()).is_some();
-        Err(NotFound { why, meant: nearest(rest, known).map(whole), sure, notes: Vec::new() })
+        let sure = suggest::unambiguous_match(rest, known.iter().copied()).is_some();
+        Err(UnknownResource { why, meant: nearest(rest, known).map(whole), sure, notes: Vec::new() })
     };
     match scheme {
         "systemd" => match unit(rest, catalogue) {
@@ -136,24 +151,24 @@ fn explicit(scheme: &str, rest: &str, name: &str, word: &str, catalogue: &Catalo
             let tail = word.get(scheme.len() + 1..).unwrap_or_default();
             let meant = Some(format!("{scheme}::{tail}"));
             let why = "resource arguments are separated by `::`, not by a single colon".to_owned();
-            Err(NotFound { why, meant, sure: true, notes: Vec::new() })
+            Err(UnknownResource { why, meant, sure: true, notes: Vec::new() })
         }
-        _ => Err(NotFound {
+        _ => Err(UnknownResource {
             why: format!("unknown resource class `{scheme}:`"),
             meant: nearest(scheme, KINDS).map(|near| word.replacen(scheme, near, 1)),
-            sure: suggest::meant(scheme, KINDS).is_some(),
+            sure: suggest::unambiguous_match(scheme, KINDS).is_some(),
             notes: vec!["expected systemd:UNIT, ocf:PROVIDER:AGENT or lsb:SCRIPT".into()],
         }),
     }
 }
 
-fn is_known(name: &str, catalogue: &Catalogue) -> bool {
+fn is_known(name: &str, catalogue: &ResourceCatalogue) -> bool {
     NATIVE.contains(&name)
         || [&catalogue.resource_d, &catalogue.shipped, &catalogue.lsb].iter().any(|all| all.contains_key(name))
 }
 
 /// Returns the full name of the unit, if it exists. An instance such as `openvpn@office` exists if its template does.
-fn unit(name: &str, catalogue: &Catalogue) -> Option<String> {
+fn unit(name: &str, catalogue: &ResourceCatalogue) -> Option<String> {
     let suffixes = [".service", ".socket", ".target", ".mount", ".timer", ".path"];
     let full = if suffixes.iter().any(|s| name.ends_with(s)) { name.to_owned() } else { format!("{name}.service") };
     let template = || {
@@ -168,15 +183,15 @@ fn unit(name: &str, catalogue: &Catalogue) -> Option<String> {
 }
 
 /// Returns an error if the unit is masked.
-fn masked(name: &str, catalogue: &Catalogue) -> Option<NotFound> {
+fn masked(name: &str, catalogue: &ResourceCatalogue) -> Option<UnknownResource> {
     let unit = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
     let hidden = catalogue.systemd_runs && catalogue.masked.contains(&unit);
     let why = format!("`{name}` is masked in systemd on this node, so it cannot start");
     let notes = vec![format!("on each node: systemctl unmask {name}")];
-    hidden.then_some(NotFound { why, meant: None, sure: false, notes })
+    hidden.then_some(UnknownResource { why, meant: None, sure: false, notes })
 }
 
-fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
+fn not_found(name: &str, word: &str, catalogue: &ResourceCatalogue) -> UnknownResource {
     if let Some(masked) = masked(name, catalogue) {
         return masked;
     }
@@ -184,9 +199,9 @@ fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
     let exists =
         |other: &str| catalogue.lsb.contains_key(other) || catalogue.systemd_runs && unit(other, catalogue).is_some();
     let why = format!("resource `{name}` not found on this node");
-    if let Some(here) = services::here(name, exists) {
+    if let Some(here) = services::installed_name(name, exists) {
         let notes = vec![format!("`{name}` is the name of this service on other distributions")];
-        return NotFound { why, meant: Some(whole(here)), sure: true, notes };
+        return UnknownResource { why, meant: Some(whole(here)), sure: true, notes };
     }
     let units = catalogue.units.iter().filter(|_| catalogue.systemd_runs).filter_map(|u| u.strip_suffix(".service"));
     let names =
@@ -207,7 +222,7 @@ fn not_found(name: &str, word: &str, catalogue: &Catalogue) -> NotFound {
     } else if meant.is_none() {
         notes.push(format!("install `{name}` on all nodes before starting Systole"));
     }
-    NotFound { why, meant: meant.map(whole), sure: suggest::meant(name, known).is_some(), notes }
+    UnknownResource { why, meant: meant.map(whole), sure: suggest::unambiguous_match(name, known).is_some(), notes }
 }
 
 /// Recognises `192.168.1.1`, `192.168.1.1/24/eth0` and `fd00::1/64`, which cannot be script names. Any four groups of

@@ -1,17 +1,17 @@
 //! Warns about `ucast` and `ping` lines that use a service address. On the active node that address is local, so
 //! heartbeats loop back and pings do not test the network.
 
-use crate::configuration::Medium;
-use crate::diagnostic::{Page, Severity};
+use crate::configuration::LinkConfig;
+use crate::diagnostic::{Severity, SourceText};
 use crate::ha_cf::HaCf;
 use crate::{Diagnostic, words::Spanned};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-pub(crate) fn check(page: Page<'_>, file: &HaCf, moving: &BTreeSet<IpAddr>, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(page: SourceText<'_>, file: &HaCf, moving: &BTreeSet<IpAddr>, found: &mut Vec<Diagnostic>) {
     let moves = |host: &&String| host.parse().is_ok_and(|ip: IpAddr| moving.contains(&ip));
     for Spanned { value, span } in &file.media {
-        let (Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. }) = value else { continue };
+        let (LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. }) = value else { continue };
         if moves(&host) {
             let message = format!("`{host}` is a service address, so the active node would send heartbeats to itself");
             let diagnostic = page.at(Severity::Warning, "beats-to-service-address", span, message);

@@ -1,8 +1,8 @@
 //! Matches node names (short, fully qualified or misspelt), and identifies the local node.
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::suggest::{self, nearest};
-use crate::surroundings::Surroundings;
+use crate::surroundings::HostFacts;
 use crate::words::Spanned;
 use systole_core::NodeName;
 
@@ -21,8 +21,8 @@ pub fn find<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeName> {
 
 /// Returns the node that a misspelt short or full name unambiguously refers to.
 pub(crate) fn meant<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeName> {
-    let full = suggest::meant(name, nodes.iter().map(NodeName::as_str));
-    let short = || suggest::meant(name, nodes.iter().map(NodeName::short));
+    let full = suggest::unambiguous_match(name, nodes.iter().map(NodeName::as_str));
+    let short = || suggest::unambiguous_match(name, nodes.iter().map(NodeName::short));
     let known = full.or_else(short)?;
     let mut all = nodes.iter().filter(|node| node.as_str() == known || node.short() == known);
     let only = all.next()?;
@@ -31,9 +31,9 @@ pub(crate) fn meant<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeNam
 
 /// Returns the local node's name, or reports that ha.cf does not list this host.
 pub(crate) fn own(
-    page: Page<'_>,
+    page: SourceText<'_>,
     nodes: &[Spanned<NodeName>],
-    around: &Surroundings,
+    around: &HostFacts,
     found: &mut Vec<Diagnostic>,
 ) -> Option<NodeName> {
     let (machine, source) = match &around.nodeinfo {
@@ -70,7 +70,7 @@ pub(crate) fn own(
     let diagnostic = page
         .at(Severity::Error, "own-node-missing", &place.span, message)
         .note(format!("the host name `{shown}` comes from {source}"));
-    let sure = suggest::meant(machine, names.iter().map(NodeName::as_str)).is_some();
+    let sure = suggest::unambiguous_match(machine, names.iter().map(NodeName::as_str)).is_some();
     found.push(match NodeName::new(machine).ok().filter(|_| sure) {
         Some(own) => {
             let diagnostic = diagnostic.label(format!("did you mean `{own}`?"));
@@ -87,9 +87,9 @@ pub(crate) fn own(
 /// Warns if the host name resolves only through DNS. Apache and other services look it up at startup, which takes ten
 /// seconds or more without DNS, and DNS is often unreachable during a failover.
 pub(crate) fn resolved(
-    page: Page<'_>,
+    page: SourceText<'_>,
     nodes: &[Spanned<NodeName>],
-    around: &Surroundings,
+    around: &HostFacts,
     found: &mut Vec<Diagnostic>,
 ) {
     let names: Vec<NodeName> = nodes.iter().map(|n| n.value.clone()).collect();

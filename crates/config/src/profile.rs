@@ -1,11 +1,11 @@
 //! The timing presets of `#@ profile`, and checks of their requirements.
 
-use crate::configuration::Medium;
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::configuration::LinkConfig;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::{show, with_unit};
 use crate::ha_cf::HaCf;
 use crate::line::keeps_up;
-use crate::surroundings::Surroundings;
+use crate::surroundings::HostFacts;
 use crate::words::Spanned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use systole_core::{LinkName, Timing};
 /// A preset of timeouts. Explicit directives override it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Profile {
+pub enum TimingProfile {
     /// The slow timing of the classic Heartbeat tutorial.
     Tutorial,
     /// The recommended timing for most clusters.
@@ -26,27 +26,27 @@ pub enum Profile {
     Fastest,
 }
 
-impl Profile {
+impl TimingProfile {
     /// All profiles, with their names in ha.cf.
-    pub const ALL: [(&'static str, Profile); 4] = [
-        ("tutorial", Profile::Tutorial),
-        ("default", Profile::Default),
-        ("fast", Profile::Fast),
-        ("fastest", Profile::Fastest),
+    pub const ALL: [(&'static str, TimingProfile); 4] = [
+        ("tutorial", TimingProfile::Tutorial),
+        ("default", TimingProfile::Default),
+        ("fast", TimingProfile::Fast),
+        ("fastest", TimingProfile::Fastest),
     ];
 
     /// Returns the profile's name in ha.cf.
     pub fn word(self) -> &'static str {
-        Profile::ALL.iter().find(|(_, profile)| *profile == self).map_or("?", |(word, _)| word)
+        TimingProfile::ALL.iter().find(|(_, profile)| *profile == self).map_or("?", |(word, _)| word)
     }
 
     /// Returns the profile's value for `keepalive`, `warntime`, `deadtime` or `initdead`.
     pub fn time(self, name: &str) -> Option<Duration> {
         let [keepalive, warntime, deadtime, initdead] = match self {
-            Profile::Tutorial => [2000, 6000, 10_000, 60_000],
-            Profile::Default => [200, 1000, 2000, 30_000],
-            Profile::Fast => [10, 20, 30, 30_000],
-            Profile::Fastest => [5, 10, 15, 30_000],
+            TimingProfile::Tutorial => [2000, 6000, 10_000, 60_000],
+            TimingProfile::Default => [200, 1000, 2000, 30_000],
+            TimingProfile::Fast => [10, 20, 30, 30_000],
+            TimingProfile::Fastest => [5, 10, 15, 30_000],
         };
         let ms = match name {
             "keepalive" => keepalive,
@@ -59,21 +59,21 @@ impl Profile {
     }
 
     /// Describes the profile's requirements, for the summary of `systole check`.
-    pub fn demands(self) -> &'static str {
+    pub fn requirements(self) -> &'static str {
         match self {
-            Profile::Tutorial => {
+            TimingProfile::Tutorial => {
                 "no special requirements; a second link is recommended, to prevent a split brain when a cable \
                  fails"
             }
-            Profile::Default => {
+            TimingProfile::Default => {
                 "requires that no node stalls for 2 s or more; a second, independent link is recommended"
             }
-            Profile::Fast => {
+            TimingProfile::Fast => {
                 "requires two links (serial at 460,800 baud), `realtime on`, dedicated hosts that are never \
                  paused, and no network interruption of 30 ms or more; the addresses of a hung daemon still \
                  take 1 s to expire"
             }
-            Profile::Fastest => {
+            TimingProfile::Fastest => {
                 "requires the same as `fast`, no interruption of 15 ms or more, and a `sealed` key, which makes \
                  heartbeats smaller"
             }
@@ -83,7 +83,13 @@ impl Profile {
 
 /// Reports directives that override the profile, unmet requirements, and a deadtime shorter than observed heartbeat
 /// gaps.
-pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(
+    page: SourceText<'_>,
+    file: &HaCf,
+    timing: &Timing,
+    around: &HostFacts,
+    found: &mut Vec<Diagnostic>,
+) {
     silences(page, file, timing, around, found);
     let Some(Spanned { value: profile, span }) = &file.profile else { return };
     for name in ["keepalive", "warntime", "deadtime", "initdead"] {
@@ -94,12 +100,12 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surro
             found.push(diagnostic.label(format!("the profile sets {}", with_unit(usual))));
         }
     }
-    if !matches!(profile, Profile::Fast | Profile::Fastest) {
+    if !matches!(profile, TimingProfile::Fast | TimingProfile::Fastest) {
         return;
     }
     let word = profile.word();
     let fit = file.media.iter().map(|medium| &medium.value).filter(|medium| keeps_up(medium, 0, timing));
-    let links: BTreeSet<LinkName> = fit.map(Medium::link).collect();
+    let links: BTreeSet<LinkName> = fit.map(LinkConfig::link).collect();
     if links.len() < 2 {
         let message = format!("`#@ profile {word}` requires two independent links that are fast enough for it");
         let diagnostic = page.at(Severity::Error, "profile-needs-links", span, message);
@@ -125,7 +131,7 @@ pub struct LongestSilence {
 }
 
 /// Warns if a heartbeat gap from the last week would cause a false failover with this deadtime.
-fn silences(page: Page<'_>, file: &HaCf, timing: &Timing, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+fn silences(page: SourceText<'_>, file: &HaCf, timing: &Timing, around: &HostFacts, found: &mut Vec<Diagnostic>) {
     let known = |node: &str| file.nodes.iter().any(|n| n.value.as_str() == node);
     let longest = around.silences.iter().filter(|(node, _)| known(node)).max_by_key(|(_, silence)| silence.length);
     let Some((node, silence)) = longest else { return };

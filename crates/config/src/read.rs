@@ -2,28 +2,28 @@
 
 use crate::authkeys::{self, AuthKeys};
 use crate::configuration::{Configuration, PingNode};
-use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
+use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText};
 use crate::extension::almost;
-use crate::extension::witness::Witness;
-use crate::groups::copy::Guards;
-use crate::groups::{self, Groups};
+use crate::extension::witness::WitnessConfig;
+use crate::groups::copy::ReplicaGuards;
+use crate::groups::{self, BuiltGroups};
 use crate::ha_cf::{self, HaCf, NodeLines};
-use crate::sources::{SourceFile, Sources, path_of, plain};
-use crate::surroundings::Surroundings;
+use crate::sources::{ConfigSources, SourceFile, path_of, plain};
+use crate::surroundings::HostFacts;
 use crate::{
     directory, fence, fencing, fix, haresources, line, links, moving, nodes, profile, text, third, timing, typed,
 };
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use systole_core::{Failback, FormerReading, GroupId, GroupSettings, NodeName, Probing, Settings, Timing};
+use systole_core::{ArpProbeMode, ClusterSettings, Failback, FormerReading, GroupId, GroupSettings, NodeName, Timing};
 
 /// The maximum number of nodes.
 const NODES_MAX: usize = 16;
 
 /// The result of parsing the configuration files.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Reading {
+pub struct ParseResult {
     /// The diagnostics, sorted by file and position.
     pub diagnostics: Vec<Diagnostic>,
     /// Present exactly when no diagnostic is an error.
@@ -32,7 +32,7 @@ pub struct Reading {
     pub authkeys: Option<AuthKeys>,
 }
 
-impl Reading {
+impl ParseResult {
     /// Counts the diagnostics of one severity.
     pub fn count(&self, severity: Severity) -> usize {
         self.diagnostics.iter().filter(|d| d.severity == severity).count()
@@ -49,7 +49,7 @@ pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option
 }
 
 /// Parses all three files. The result depends only on the arguments.
-pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
+pub fn read(sources: &ConfigSources, around: &HostFacts) -> ParseResult {
     let split = read_with(sources, around, NodeLines::Split);
     let is_cluster = split.configuration.as_ref().is_some_and(|configuration| configuration.core.nodes.len() > 1);
     if is_cluster || !split.diagnostics.iter().any(|found| found.code == ha_cf::LINE_END_MISSING) {
@@ -59,21 +59,21 @@ pub fn read(sources: &Sources, around: &Surroundings) -> Reading {
     Some(read_with(sources, around, NodeLines::Whole)).filter(|whole| whole.configuration.is_some()).unwrap_or(split)
 }
 
-fn read_with(sources: &Sources, around: &Surroundings, node_lines: NodeLines) -> Reading {
+fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines) -> ParseResult {
     let mut found = Vec::new();
     let ha_cf = plain(&sources.ha_cf, FileKind::HaCf, &mut found);
     let haresources = plain(&sources.haresources, FileKind::Haresources, &mut found);
     let authkeys = plain(&sources.authkeys, FileKind::Authkeys, &mut found);
     // Hide the service addresses that this node currently has, so that active node and standby get the same result.
     let moving = haresources.as_ref().map(|file| haresources::addresses(&file.text)).unwrap_or_default();
-    let around = &Surroundings { interfaces: around.hiding(|own| moving.contains(&own)), ..around.clone() };
-    let main = ha_cf.as_ref().map(|file| head(file, around, node_lines, &mut found));
+    let around = &HostFacts { interfaces: around.hiding(|own| moving.contains(&own)), ..around.clone() };
+    let main = ha_cf.as_ref().map(|file| check_ha_cf(file, around, node_lines, &mut found));
     let names = main.as_ref().map(|m| m.nodes.clone()).unwrap_or_default();
     let groups = haresources.as_ref().map(|file| {
-        let page = Page { file: FileKind::Haresources, path: &file.path, text: &file.text };
+        let page = SourceText { file: FileKind::Haresources, path: &file.path, text: &file.text };
         writable(page, file, &mut found);
         let entries = haresources::parse(page, &names, &around.catalogue, &mut found);
-        let guards = main.as_ref().map(|main| Guards {
+        let guards = main.as_ref().map(|main| ReplicaGuards {
             arbiter: main.file.witness.is_some() || !main.file.fences.is_empty(),
             witness: main.file.witness.is_some(),
             fence: !main.file.fences.is_empty(),
@@ -81,19 +81,19 @@ fn read_with(sources: &Sources, around: &Surroundings, node_lines: NodeLines) ->
         });
         groups::make(page, &entries, &names, guards.unwrap_or_default(), around, &mut found)
     });
-    if let (Some(source), Some(Head { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
-        let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    if let (Some(source), Some(CheckedHaCf { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
+        let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
         line::check(page, file, groups.as_ref().map_or(0, |groups| groups.core.len()), timing, &mut found);
         links::check_names(page, file, around, &mut found);
         found.extend(groups.iter().flat_map(|groups| links::unwatched_interfaces(page, file, &groups.core, around)));
         moving::check(page, file, &moving, &mut found);
-        if groups.as_ref().is_some_and(Groups::have_services) {
+        if groups.as_ref().is_some_and(BuiltGroups::have_services) {
             nodes::resolved(page, &file.nodes, around, &mut found);
         }
     }
     let keys = authkeys.as_ref().and_then(|file| authkeys::parse(file, around.my_uid, &mut found));
     directory::check(path_of(&sources.authkeys), around, &mut found);
-    machine(path_of(&sources.ha_cf), around, &mut found);
+    check_host(path_of(&sources.ha_cf), around, &mut found);
     let files = [(&ha_cf, FileKind::HaCf), (&haresources, FileKind::Haresources), (&authkeys, FileKind::Authkeys)];
     for (file, kind) in files {
         file.iter().for_each(|file| typing_errors(file, kind, &mut found));
@@ -112,12 +112,12 @@ fn read_with(sources: &Sources, around: &Surroundings, node_lines: NodeLines) ->
         },
         _ => (None, None),
     };
-    Reading { diagnostics: found, configuration, authkeys }
+    ParseResult { diagnostics: found, configuration, authkeys }
 }
 
 /// Reports mistyped `#@` markers, and explains the errors that a word processor has caused.
 fn typing_errors(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>) {
-    let page = Page { file: kind, path: &file.path, text: &file.text };
+    let page = SourceText { file: kind, path: &file.path, text: &file.text };
     almost::check(page, found);
     if kind != FileKind::Authkeys {
         *found = found.drain(..).map(|d| if d.file == kind { typed::explain(page, d) } else { d }).collect();
@@ -125,7 +125,7 @@ fn typing_errors(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>)
 }
 
 /// The parsed ha.cf and the values derived from it.
-struct Head {
+struct CheckedHaCf {
     file: HaCf,
     nodes: Vec<NodeName>,
     me: Option<NodeName>,
@@ -134,7 +134,7 @@ struct Head {
 }
 
 /// Reports problems of the host that are independent of the configuration.
-fn machine(ha_cf: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
+fn check_host(ha_cf: &Path, around: &HostFacts, found: &mut Vec<Diagnostic>) {
     let warning = |code, message: &str| Diagnostic::of_file(Severity::Warning, code, FileKind::HaCf, ha_cf, message);
     if around.enabled_units.iter().any(|unit| unit == "heartbeat") {
         let message = "the legacy heartbeat service is enabled at boot; it would compete with Systole for the UDP port \
@@ -151,8 +151,13 @@ fn machine(ha_cf: &Path, around: &Surroundings, found: &mut Vec<Diagnostic>) {
     }
 }
 
-fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found: &mut Vec<Diagnostic>) -> Head {
-    let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
+fn check_ha_cf(
+    source: &SourceFile,
+    around: &HostFacts,
+    node_lines: NodeLines,
+    found: &mut Vec<Diagnostic>,
+) -> CheckedHaCf {
+    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
     writable(page, source, found);
     let file = ha_cf::parse_with(page, around, node_lines, found);
     let nodes: Vec<NodeName> = file.nodes.iter().map(|n| n.value.clone()).collect();
@@ -173,7 +178,7 @@ fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found
         );
     }
     if file.media.is_empty() && !file.media_tried {
-        found.push(no_medium(page, around));
+        found.push(no_link(page, around));
     } else if file.media.is_empty() && !found.iter().any(|d| d.severity == Severity::Error) {
         let message = "ha.cf defines no heartbeat link that this node can use";
         let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message);
@@ -187,14 +192,15 @@ fn head(source: &SourceFile, around: &Surroundings, node_lines: NodeLines, found
     found.extend(third::check_host(page, &file, me.as_ref(), around));
     fencing::check(source, &file.fences, (&nodes, me.as_ref()), around, found);
     let deadping = timing.map(|timing| timing::deadping(page, &file, &timing, found)).unwrap_or_default();
-    Head { file, nodes, me, timing, deadping }
+    CheckedHaCf { file, nodes, me, timing, deadping }
 }
 
-fn no_medium(page: Page<'_>, around: &Surroundings) -> Diagnostic {
+fn no_link(page: SourceText<'_>, around: &HostFacts) -> Diagnostic {
     let message = "ha.cf defines no heartbeat link, so the nodes cannot communicate";
     let diagnostic = Diagnostic::of_file(Severity::Error, "no-medium", page.file, page.path, message)
         .note("add a bcast, mcast, mcast6, ucast, ucast6 or serial line; two independent links are recommended");
-    let Some(device) = around.interfaces.iter().find(|i| i.has_others && i.has_broadcast).map(|i| &i.name) else {
+    let Some(device) = around.interfaces.iter().find(|i| i.reaches_other_hosts && i.has_broadcast).map(|i| &i.name)
+    else {
         let alone = "no interface on this node can currently broadcast to another host";
         let diagnostic = if around.interfaces.is_empty() { diagnostic } else { diagnostic.note(alone) };
         return diagnostic.suggest("bcast eth0");
@@ -207,7 +213,7 @@ fn no_medium(page: Page<'_>, around: &Surroundings) -> Diagnostic {
 }
 
 /// Warns if other users can write the file, because root runs the programs that it names.
-fn writable(page: Page<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
+fn writable(page: SourceText<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
     if file.mode & 0o022 != 0 {
         let message =
             format!("{} is writable by other users, who could use it to run commands as root", file.path.display());
@@ -217,23 +223,25 @@ fn writable(page: Page<'_>, file: &SourceFile, found: &mut Vec<Diagnostic>) {
 }
 
 /// Applies the defaults from ha.cf to the groups.
-fn apply_defaults(file: &HaCf, groups: &mut Groups) {
-    groups.core.iter_mut().filter(|g| g.probe == Probing::On).for_each(|g| g.probe = file.probe);
+fn apply_defaults(file: &HaCf, groups: &mut BuiltGroups) {
+    groups.core.iter_mut().filter(|g| g.probe == ArpProbeMode::On).for_each(|g| g.probe = file.probe);
     let retries = file.services.retries.unwrap_or_default();
     let said = |g: &GroupSettings| groups.retries.contains(&g.id);
     groups.core.iter_mut().filter(|g| !said(g)).for_each(|g| g.retries = retries);
 }
 
-fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration> {
-    let Head { file, nodes, me, timing, deadping } = head;
+fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<Configuration> {
+    let CheckedHaCf { file, nodes, me, timing, deadping } = head;
     apply_defaults(&file, &mut groups);
     let (me, timing) = (me?, timing?);
     let former = timing::former(&file, &timing);
     let failback = file.failback.unwrap_or(Failback::Legacy);
     let pings: Vec<PingNode> = file.pings.into_iter().map(|p| p.value).collect();
     let witness = file.witness.map(|witness| match witness.value {
-        Witness::Machine { name, host, port } => Witness::Machine { name, host, port: port.or(Some(file.port)) },
-        folder @ Witness::Folder(_) => folder,
+        WitnessConfig::Machine { name, host, port } => {
+            WitnessConfig::Machine { name, host, port: port.or(Some(file.port)) }
+        }
+        folder @ WitnessConfig::Store(_) => folder,
     });
     let third = third::of(witness.as_ref(), &nodes, &timing);
     let digest_with = |timing: &Timing| digest(&nodes, &groups, timing, failback, &pings, witness.as_ref());
@@ -245,7 +253,7 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
     let links = media.iter().map(|m| m.link()).collect();
     let fences = fencing::of(&file.fences, &nodes, &me);
     let fenced = nodes.iter().filter(|node| fences.iter().any(|fence| fence.node == **node)).cloned().collect();
-    let core = Settings {
+    let core = ClusterSettings {
         me,
         nodes,
         timing,
@@ -254,7 +262,7 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
         groups: groups.core,
         pings: pings.iter().map(|p| p.name.clone()).collect(),
         outside: file.outside,
-        pulse: true,
+        host_probe: true,
         continuity: true,
         deadping,
         third,
@@ -264,7 +272,7 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
     };
     Some(Configuration {
         core,
-        media,
+        links: media,
         pings,
         groups: groups.groups,
         logging: file.logging,
@@ -288,11 +296,11 @@ fn assemble(head: Head, mut groups: Groups, path: &Path) -> Option<Configuration
 /// of different versions compare the result, so the hashed text must not change.
 fn digest(
     nodes: &[NodeName],
-    groups: &Groups,
+    groups: &BuiltGroups,
     timing: &Timing,
     failback: Failback,
     pings: &[PingNode],
-    witness: Option<&Witness>,
+    witness: Option<&WitnessConfig>,
 ) -> u32 {
     let mut text = String::new();
     for node in nodes {
@@ -327,9 +335,9 @@ fn digest(
     for name in names {
         text.push_str(&format!("\nping {name}"));
     }
-    text.extend(witness.map(|witness| format!("\n{}", witness.voice(timing.deadtime()))));
+    text.extend(witness.map(|witness| format!("\n{}", witness.voter(timing.deadtime()))));
     for group in
-        groups.core.iter().filter(|g| g.home().is_some_and(|home| g.nodes != groups::order::usual(home, nodes)))
+        groups.core.iter().filter(|g| g.home().is_some_and(|home| g.nodes != groups::order::default_order(home, nodes)))
     {
         text.extend(group.nodes.iter().map(|node| format!("\nnodes {} {node}", group.key)));
     }

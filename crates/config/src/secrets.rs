@@ -1,8 +1,8 @@
 //! Replaces the secrets in a configuration with `***`, for JSON output.
 
 use crate::configuration::Configuration;
-use crate::extension::fence::{Http, Value, Way, is_secret};
-use crate::extension::notify::{Hook, Receiver};
+use crate::extension::fence::{FenceMethod, HttpFenceConfig, SecretValue, is_secret};
+use crate::extension::notify::{NotifyTarget, Webhook};
 
 const HIDDEN: &str = "***";
 
@@ -12,17 +12,17 @@ impl Configuration {
     pub fn without_secrets(&self) -> Configuration {
         let mut shown = self.clone();
         for fence in &mut shown.fences {
-            match &mut fence.device.way {
-                Way::Http(http) => hide_http(http),
-                Way::Agent { options, .. } => {
+            match &mut fence.device.method {
+                FenceMethod::Http(http) => hide_http(http),
+                FenceMethod::Agent { options, .. } => {
                     let secrets = options.iter_mut().filter(|(name, value)| is_secret(name) || has_password(value));
                     secrets.for_each(|(_, value)| hide(value));
                 }
-                Way::Stonith { parameters, .. } => hide(parameters),
+                FenceMethod::Stonith { parameters, .. } => hide(parameters),
             }
         }
         for receiver in &mut shown.notify {
-            if let Receiver::Hook(hook) = receiver {
+            if let NotifyTarget::Hook(hook) = receiver {
                 hook.server = hook.to_string();
                 hook.path = format!("/{HIDDEN}");
                 hook.query.fill(HIDDEN.to_owned());
@@ -33,11 +33,11 @@ impl Configuration {
 }
 
 /// Returns whether the value contains `USER:PASSWORD@`.
-fn has_password(value: &Value) -> bool {
+fn has_password(value: &SecretValue) -> bool {
     value.text().and_then(|text| text.rsplit_once('@')).is_some_and(|(login, _)| login.contains(':'))
 }
 
-fn hide_http(http: &mut Http) {
+fn hide_http(http: &mut HttpFenceConfig) {
     for switch in http.on.iter_mut().chain([&mut http.off]) {
         hide_url(&mut switch.url);
         switch.body.iter_mut().for_each(hide);
@@ -48,14 +48,14 @@ fn hide_http(http: &mut Http) {
 }
 
 /// Masks an inline value. A file path is not secret, and is kept.
-fn hide(value: &mut Value) {
-    if let Value::Text(text) = value {
+fn hide(value: &mut SecretValue) {
+    if let SecretValue::Text(text) = value {
         HIDDEN.clone_into(text);
     }
 }
 
-fn hide_url(value: &mut Value) {
-    if let Value::Text(url) = value {
-        *url = Hook::parse(url).map_or_else(|| HIDDEN.to_owned(), |server| format!("{server}/{HIDDEN}"));
+fn hide_url(value: &mut SecretValue) {
+    if let SecretValue::Text(url) = value {
+        *url = Webhook::parse(url).map_or_else(|| HIDDEN.to_owned(), |server| format!("{server}/{HIDDEN}"));
     }
 }

@@ -33,12 +33,12 @@ pub(crate) fn same(left: &str, right: &str) -> bool {
 }
 
 /// Returns the canonical (Debian) name of a service.
-pub(crate) fn usual(name: &str) -> &str {
+pub(crate) fn canonical_name(name: &str) -> &str {
     row(name).and_then(|row| row.first()).copied().unwrap_or(name)
 }
 
 /// Returns another name of the service for which `exists` is true.
-pub(crate) fn here(name: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
+pub(crate) fn installed_name(name: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
     row(name)?.iter().copied().find(|other| *other != name && exists(other))
 }
 

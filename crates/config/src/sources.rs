@@ -28,14 +28,14 @@ impl fmt::Debug for SourceFile {
 
 /// A file that could not be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unreadable {
+pub struct UnreadableFile {
     pub path: PathBuf,
-    pub why: Why,
+    pub why: FileReadError,
 }
 
 /// The reason why a file could not be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Why {
+pub enum FileReadError {
     #[error("no such file")]
     Absent,
     #[error("permission denied")]
@@ -50,48 +50,48 @@ pub enum Why {
 
 /// The three configuration files.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sources {
-    pub ha_cf: Result<SourceFile, Unreadable>,
-    pub haresources: Result<SourceFile, Unreadable>,
-    pub authkeys: Result<SourceFile, Unreadable>,
+pub struct ConfigSources {
+    pub ha_cf: Result<SourceFile, UnreadableFile>,
+    pub haresources: Result<SourceFile, UnreadableFile>,
+    pub authkeys: Result<SourceFile, UnreadableFile>,
 }
 
 /// Returns the file as normalised UTF-8, or reports why it cannot be read.
 pub(crate) fn plain(
-    source: &Result<SourceFile, Unreadable>,
+    source: &Result<SourceFile, UnreadableFile>,
     kind: FileKind,
     found: &mut Vec<Diagnostic>,
 ) -> Option<SourceFile> {
-    let Unreadable { path, why } = match source {
+    let UnreadableFile { path, why } = match source {
         Ok(file) => return text::plain(file, kind, found),
         Err(unreadable) => unreadable,
     };
     let (code, message) = match why {
-        Why::Absent => ("file-missing", format!("{} is missing", path.display())),
+        FileReadError::Absent => ("file-missing", format!("{} is missing", path.display())),
         _ => ("file-unreadable", format!("{} cannot be read: {why}", path.display())),
     };
     let diagnostic = Diagnostic::of_file(Severity::Error, code, kind, path, message);
     found.push(match (why, kind) {
-        (Why::Absent, FileKind::HaCf) => {
+        (FileReadError::Absent, FileKind::HaCf) => {
             diagnostic.note("ha.cf defines the nodes, links and timeouts; use --config-dir to read another directory")
         }
-        (Why::Absent, FileKind::Haresources) => diagnostic
+        (FileReadError::Absent, FileKind::Haresources) => diagnostic
             .note("haresources defines the resource groups, and must be identical on all nodes")
             .suggest("NODE IPaddr2::192.168.1.236/24/eth0:0 apache2"),
-        (Why::Absent, FileKind::Authkeys) => diagnostic
+        (FileReadError::Absent, FileKind::Authkeys) => diagnostic
             .note(
                 "authkeys contains the shared key; it must be identical on all nodes and readable only by root \
                  (chmod 600)",
             )
             .note(authkeys::MAKE_KEY)
             .suggest("auth 1\n1 sealed KEY"),
-        (Why::Denied, _) => diagnostic.note("run this as root"),
+        (FileReadError::Denied, _) => diagnostic.note("run this as root"),
         _ => diagnostic,
     });
     None
 }
 
-pub(crate) fn path_of(source: &Result<SourceFile, Unreadable>) -> &Path {
+pub(crate) fn path_of(source: &Result<SourceFile, UnreadableFile>) -> &Path {
     match source {
         Ok(file) => &file.path,
         Err(unreadable) => &unreadable.path,

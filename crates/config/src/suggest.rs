@@ -21,7 +21,7 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 
 /// Returns the closest candidate only if it is safe to correct automatically: no other candidate is as close, and the
 /// two names are not part of a series, such as `web1` and `web2`, `node-a` and `node-b`, or `mysql1` and `mysql`.
-pub(crate) fn meant<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn unambiguous_match<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let all: Vec<&str> = candidates.into_iter().collect();
     let near = nearest(word, all.iter().copied())?;
     let word = word.to_lowercase();

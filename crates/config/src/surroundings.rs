@@ -1,6 +1,6 @@
 //! The facts about the host that validation needs. The caller gathers them, so that this crate does no IO.
 
-use crate::configuration::Medium;
+use crate::configuration::LinkConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use systole_core::LinkName;
 
 /// Facts about this host. An empty list of interfaces, ttys or users means "unknown", and disables the related checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Surroundings {
+pub struct HostFacts {
     /// `uname -n`.
     pub uname: String,
     /// The user that reads the files, and would run the daemon.
@@ -18,7 +18,7 @@ pub struct Surroundings {
     pub interfaces: Vec<InterfaceFact>,
     /// Serial ports that exist.
     pub ttys: Vec<PathBuf>,
-    pub catalogue: Catalogue,
+    pub catalogue: ResourceCatalogue,
     /// Services that the init system starts by itself at boot: `apache2` (no `.service`).
     pub enabled_units: Vec<String>,
     /// Local users.
@@ -44,7 +44,7 @@ pub struct Surroundings {
     pub old_kernel: Option<String>,
 }
 
-impl Surroundings {
+impl HostFacts {
     /// If `address` is outside the subnets of `device`, returns another interface whose subnet contains it.
     pub(crate) fn other_network(&self, device: &str, address: IpAddr) -> Option<&InterfaceFact> {
         self.interfaces.iter().find(|i| i.name == device).filter(|named| !named.holds(address))?;
@@ -65,22 +65,22 @@ impl Surroundings {
     }
 
     /// Returns the links that currently cannot carry heartbeats on this host.
-    pub fn idle_links(&self, media: &[Medium]) -> BTreeSet<LinkName> {
+    pub fn unusable_links(&self, media: &[LinkConfig]) -> BTreeSet<LinkName> {
         let there = |device: &str| {
-            self.interfaces.is_empty() || self.interfaces.iter().any(|i| i.name == device && i.has_others)
+            self.interfaces.is_empty() || self.interfaces.iter().any(|i| i.name == device && i.reaches_other_hosts)
         };
-        let works = |medium: &&Medium| match medium {
-            Medium::Serial { tty, .. } => self.ttys.is_empty() || self.ttys.contains(tty),
-            Medium::Ucast { device, host, .. } | Medium::Ucast6 { device, host, .. } => {
+        let works = |medium: &&LinkConfig| match medium {
+            LinkConfig::Serial { tty, .. } => self.ttys.is_empty() || self.ttys.contains(tty),
+            LinkConfig::Ucast { device, host, .. } | LinkConfig::Ucast6 { device, host, .. } => {
                 let elsewhere = |ip| self.other_network(device, ip).is_some();
                 there(device) && !host.parse().is_ok_and(elsewhere)
             }
-            Medium::Bcast { device, .. } | Medium::Mcast { device, .. } | Medium::Mcast6 { device, .. } => {
+            LinkConfig::Bcast { device, .. } | LinkConfig::Mcast { device, .. } | LinkConfig::Mcast6 { device, .. } => {
                 there(device)
             }
         };
-        let working: BTreeSet<LinkName> = media.iter().filter(works).map(Medium::link).collect();
-        media.iter().map(Medium::link).filter(|link| !working.contains(link)).collect()
+        let working: BTreeSet<LinkName> = media.iter().filter(works).map(LinkConfig::link).collect();
+        media.iter().map(LinkConfig::link).filter(|link| !working.contains(link)).collect()
     }
 }
 
@@ -99,7 +99,7 @@ pub struct InterfaceFact {
     pub has_broadcast: bool,
     /// The interface can reach other hosts. False for loopback, dummies, bridge ports and bridges with only local
     /// guests.
-    pub has_others: bool,
+    pub reaches_other_hosts: bool,
     /// The interface's addresses, with their prefix lengths.
     pub networks: Vec<(IpAddr, u8)>,
 }
@@ -130,19 +130,19 @@ fn network(address: IpAddr, prefix: u8) -> IpAddr {
 
 /// The scripts, units and agents installed on this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Catalogue {
+pub struct ResourceCatalogue {
     /// Executable scripts of `resource.d`, by name.
     pub resource_d: BTreeMap<String, PathBuf>,
     /// The scripts shipped with Systole, by name.
     pub shipped: BTreeMap<String, PathBuf>,
     /// The scripts in `resource_d` and `shipped` that declare themselves replica scripts.
-    pub copies: BTreeSet<PathBuf>,
+    pub replica_scripts: BTreeSet<PathBuf>,
     /// The replica scripts that speak protocol 2.
     pub reporting: BTreeSet<PathBuf>,
     /// Executable init scripts, by name.
     pub lsb: BTreeMap<String, PathBuf>,
     /// The scripts in `resource_d` and `lsb` that certainly lack a `status` action.
-    pub deaf: BTreeSet<PathBuf>,
+    pub without_status: BTreeSet<PathBuf>,
     /// Unit files, with their suffix: `apache2.service`, `openvpn@.service`.
     pub units: BTreeSet<String>,
     /// Units that stay active without a process, and pull in no other unit that has one.
@@ -158,7 +158,7 @@ pub struct Catalogue {
     pub ocf: BTreeSet<(String, String)>,
 }
 
-impl Catalogue {
+impl ResourceCatalogue {
     /// Returns whether the unit, or its template, has no process to monitor.
     pub(crate) fn is_empty(&self, unit: &str) -> bool {
         let template = unit.split_once('@').map(|(stem, rest)| {
@@ -190,7 +190,7 @@ mod tests {
         let eth0 = InterfaceFact {
             name: "eth0".into(),
             has_broadcast: true,
-            has_others: true,
+            reaches_other_hosts: true,
             networks: vec![([192, 168, 1, 10].into(), 24), ([0xfd00, 0, 0, 0, 0, 0, 0, 1].into(), 64)],
         };
         for (address, held) in

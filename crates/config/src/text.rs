@@ -1,7 +1,7 @@
 //! Normalises the encoding, line endings and Unicode spaces of a configuration file before it is parsed.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
-use crate::sources::{SourceFile, Sources};
+use crate::sources::{ConfigSources, SourceFile};
 use zeroize::Zeroizing;
 
 /// The signatures of file formats that users may mistake for plain text.
@@ -29,15 +29,15 @@ pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnosti
     if utf16(&file.text).is_some() {
         let message =
             format!("{name} is saved as UTF-16, which Systole can read but Heartbeat cannot; save it as UTF-8");
-        tell(Severity::Warning, ODD[0], message);
+        tell(Severity::Warning, ENCODING_CODES[0], message);
     }
-    match returns(&mut text, kind) {
-        Returns::None => {}
-        Returns::Lines => {
+    match normalise_line_endings(&mut text, kind) {
+        LoneCarriageReturns::None => {}
+        LoneCarriageReturns::Lines => {
             let message = format!("{name} has CR line endings, which Heartbeat would read as one long line");
-            tell(Severity::Warning, ODD[1], message);
+            tell(Severity::Warning, ENCODING_CODES[1], message);
         }
-        Returns::Remark(line) => {
+        LoneCarriageReturns::InComment(line) => {
             let message = format!(
                 "line {line} of {name} has a carriage return inside a comment; the text after it is also \
                  treated as a comment"
@@ -46,33 +46,33 @@ pub(crate) fn plain(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnosti
         }
     }
     // Leave authkeys alone: Heartbeat uses a secret byte for byte, and so must Systole.
-    if kind != FileKind::Authkeys && uncoloured(&mut text) {
+    if kind != FileKind::Authkeys && strip_colours(&mut text) {
         let message = format!("{name} contains terminal colour codes, which Heartbeat cannot parse");
-        tell(Severity::Warning, ODD[2], message);
+        tell(Severity::Warning, ENCODING_CODES[2], message);
     }
-    if let Some(spaced) = spaced(&text, kind) {
+    if let Some(spaced) = normalise_spaces(&text, kind) {
         text = spaced;
     }
     Some(SourceFile { path: file.path.clone(), text, mode: file.mode, uid: file.uid })
 }
 
 /// The diagnostic codes that `--fix` resolves by saving the normalised text.
-const ODD: [&str; 3] = ["saved-as-utf-16", "carriage-return-alone", "colour-codes"];
+const ENCODING_CODES: [&str; 3] = ["saved-as-utf-16", "carriage-return-alone", "colour-codes"];
 
 /// Returns whether the file has an encoding problem that other programs cannot handle.
-pub(crate) fn is_odd(found: &[Diagnostic], kind: FileKind) -> bool {
-    found.iter().any(|d| d.file == kind && ODD.contains(&d.code))
+pub(crate) fn has_encoding_problem(found: &[Diagnostic], kind: FileKind) -> bool {
+    found.iter().any(|d| d.file == kind && ENCODING_CODES.contains(&d.code))
 }
 
-impl Sources {
+impl ConfigSources {
     /// Returns the normalised files. A file that is not text is left unchanged.
     #[must_use]
-    pub fn plain(&self) -> Sources {
+    pub fn plain(&self) -> ConfigSources {
         let one = |file: &Result<SourceFile, _>, kind| match file {
             Ok(file) => Ok(plain(file, kind, &mut Vec::new()).unwrap_or_else(|| file.clone())),
             Err(error) => Err(Clone::clone(error)),
         };
-        Sources {
+        ConfigSources {
             ha_cf: one(&self.ha_cf, FileKind::HaCf),
             haresources: one(&self.haresources, FileKind::Haresources),
             authkeys: one(&self.authkeys, FileKind::Authkeys),
@@ -88,8 +88,8 @@ pub fn first_line(bytes: &[u8]) -> Option<String> {
 /// Decodes a small auxiliary file, normalising its encoding and line endings.
 pub fn plain_text(bytes: &[u8]) -> Option<String> {
     let mut text = decoded(bytes, FileKind::HaCf).ok()?;
-    returns(&mut text, FileKind::HaCf);
-    Some(String::from_utf8_lossy(&spaced(&text, FileKind::HaCf).unwrap_or(text)).into_owned())
+    normalise_line_endings(&mut text, FileKind::HaCf);
+    Some(String::from_utf8_lossy(&normalise_spaces(&text, FileKind::HaCf).unwrap_or(text)).into_owned())
 }
 
 /// The reason why a file cannot be read as text. The message follows the file name.
@@ -150,20 +150,20 @@ fn utf16(bytes: &[u8]) -> Option<fn([u8; 2]) -> u16> {
 }
 
 /// The use of carriage returns that are not followed by a line feed.
-enum Returns {
+enum LoneCarriageReturns {
     None,
     /// They are line endings.
     Lines,
     /// Lines end in LF, and the comment on this line contains a CR.
-    Remark(usize),
+    InComment(usize),
 }
 
 /// Converts each lone CR to LF. If most lines end in LF, a CR inside a comment or secret is kept.
-fn returns(text: &mut [u8], kind: FileKind) -> Returns {
+fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturns {
     let is_alone = |at: usize| text[at] == b'\r' && text.get(at + 1).is_some_and(|next| !matches!(next, b'\r' | b'\n'));
     let alone = (0..text.len()).filter(|at| is_alone(*at)).count();
     let feeds = text.iter().filter(|byte| **byte == b'\n').count();
-    let (mut found, mut line, mut remark) = (Returns::None, 1, false);
+    let (mut found, mut line, mut remark) = (LoneCarriageReturns::None, 1, false);
     for at in 0..text.len() {
         match (text[at], text.get(at + 1), text.get(at + 2)) {
             (b'\n', ..) => (line, remark) = (line + 1, false),
@@ -175,9 +175,9 @@ fn returns(text: &mut [u8], kind: FileKind) -> Returns {
                 let stays = feeds > alone && (remark || kind == FileKind::Authkeys || next.is_none());
                 if !stays {
                     text[at] = b'\n';
-                    (found, remark) = (Returns::Lines, false);
-                } else if remark && next.is_some() && matches!(found, Returns::None) {
-                    found = Returns::Remark(line);
+                    (found, remark) = (LoneCarriageReturns::Lines, false);
+                } else if remark && next.is_some() && matches!(found, LoneCarriageReturns::None) {
+                    found = LoneCarriageReturns::InComment(line);
                 }
             }
             _ => {}
@@ -187,7 +187,7 @@ fn returns(text: &mut [u8], kind: FileKind) -> Returns {
 }
 
 /// Removes ANSI colour sequences. Returns whether there were any.
-fn uncoloured(text: &mut Vec<u8>) -> bool {
+fn strip_colours(text: &mut Vec<u8>) -> bool {
     let (mut kept, mut at) = (0, 0);
     while at < text.len() {
         let numbers = |rest: &[u8]| rest.iter().position(|byte| !matches!(byte, b'0'..=b'9' | b';'));
@@ -209,7 +209,7 @@ fn uncoloured(text: &mut Vec<u8>) -> bool {
 
 /// Replaces Unicode spaces with ASCII spaces and removes invisible characters, except in comments, secrets and mail
 /// subjects. Returns `None` if nothing changes.
-fn spaced(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
+fn normalise_spaces(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
     if text.is_ascii() {
         return None;
     }

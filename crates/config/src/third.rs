@@ -1,40 +1,40 @@
 //! Validates the quorum configuration, and reads the settings that a witness host needs.
 
 use crate::authkeys::AuthKeys;
-use crate::diagnostic::{Diagnostic, FileKind, Page, Severity};
-use crate::extension::witness::Witness;
+use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText};
+use crate::extension::witness::WitnessConfig;
 use crate::ha_cf::{self, HaCf};
-use crate::sources::Sources;
-use crate::surroundings::Surroundings;
+use crate::sources::ConfigSources;
+use crate::surroundings::HostFacts;
 use crate::{authkeys, duration, nodes, sources};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{GroupId, NodeName, Third, ThirdVoice, Timing};
+use systole_core::{GroupId, NodeName, QuorumSettings, ThirdVoter, Timing};
 
 /// With a shorter deadtime, a brief delay on one voter costs the active node its lease.
 const DEADTIME_MIN: Duration = Duration::from_secs(1);
 
 /// The settings with which a witness host serves one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Duty {
+pub struct WitnessedCluster {
     pub name: NodeName,
     pub nodes: [NodeName; 2],
     pub port: u16,
     pub authkeys: AuthKeys,
 }
 
-impl Duty {
+impl WitnessedCluster {
     /// Returns whether the configuration names this host as its witness.
-    pub fn is_of(sources: &Sources, around: &Surroundings) -> bool {
+    pub fn names_this_host(sources: &ConfigSources, around: &HostFacts) -> bool {
         let Some(file) = main_file(sources, &mut Vec::new()) else { return false };
-        let Some(Witness::Machine { name, .. }) = file.witness.map(|witness| witness.value) else { return false };
+        let Some(WitnessConfig::Machine { name, .. }) = file.witness.map(|witness| witness.value) else { return false };
         let names: Vec<NodeName> = file.nodes.into_iter().map(|node| node.value).chain([name.clone()]).collect();
         let own = nodes::find(&names, around.nodeinfo.as_ref().unwrap_or(&around.uname).trim());
         own == Some(&name) && names.iter().filter(|other| **other == name).count() == 1
     }
 
     /// Returns whether two clusters share a node name and a key, so that their frames cannot be told apart.
-    pub fn is_twin_of(&self, other: &Duty) -> bool {
+    pub fn conflicts_with(&self, other: &WitnessedCluster) -> bool {
         self.nodes.iter().any(|node| other.nodes.contains(node))
             && self.authkeys.keys.iter().any(|key| other.authkeys.keys.contains(key))
     }
@@ -43,7 +43,7 @@ impl Duty {
     ///
     /// # Errors
     /// The errors of the two files.
-    pub fn read(sources: &Sources, my_uid: u32) -> Result<Duty, Vec<Diagnostic>> {
+    pub fn read(sources: &ConfigSources, my_uid: u32) -> Result<WitnessedCluster, Vec<Diagnostic>> {
         let mut found = Vec::new();
         let file = main_file(sources, &mut found);
         let keys = sources::plain(&sources.authkeys, FileKind::Authkeys, &mut found);
@@ -51,9 +51,9 @@ impl Duty {
         found.retain(|diagnostic| diagnostic.severity == Severity::Error);
         let (Some(file), Some(authkeys), true) = (file, keys, found.is_empty()) else { return Err(found) };
         match (file.witness.map(|witness| witness.value), &file.nodes[..]) {
-            (Some(Witness::Machine { name, port, .. }), [one, other]) => {
+            (Some(WitnessConfig::Machine { name, port, .. }), [one, other]) => {
                 let nodes = [one.value.clone(), other.value.clone()];
-                Ok(Duty { name, nodes, port: port.unwrap_or(file.port), authkeys })
+                Ok(WitnessedCluster { name, nodes, port: port.unwrap_or(file.port), authkeys })
             }
             _ => {
                 let (path, message) = (
@@ -67,14 +67,14 @@ impl Duty {
     }
 }
 
-fn main_file(sources: &Sources, found: &mut Vec<Diagnostic>) -> Option<HaCf> {
+fn main_file(sources: &ConfigSources, found: &mut Vec<Diagnostic>) -> Option<HaCf> {
     let source = sources::plain(&sources.ha_cf, FileKind::HaCf, found)?;
-    let page = Page { file: FileKind::HaCf, path: &source.path, text: &source.text };
-    Some(ha_cf::parse(page, &Surroundings::default(), found))
+    let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
+    Some(ha_cf::parse(page, &HostFacts::default(), found))
 }
 
 /// Checks the witness against the number of nodes and the deadtime.
-pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: Option<&Timing>, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(page: SourceText<'_>, file: &HaCf, timing: Option<&Timing>, found: &mut Vec<Diagnostic>) {
     if let [_, _, _, fourth, ..] = &file.nodes[..] {
         let message = "automatic failover supports at most three nodes";
         let diagnostic = page.at(Severity::Warning, "more-than-two-nodes", &fourth.span, message).label("fourth node");
@@ -85,7 +85,8 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: Option<&Timing>, found:
         (None, [_, _, third]) => &third.span,
         (None, _) | (_, []) => return,
         (Some(witness), [one, other]) => {
-            if matches!(&witness.value, Witness::Machine { name, .. } if [&one.value, &other.value].contains(&name)) {
+            if matches!(&witness.value, WitnessConfig::Machine { name, .. } if [&one.value, &other.value].contains(&name))
+            {
                 let diagnostic = error(&witness.span, "a cluster node cannot also be the witness".to_owned());
                 found.push(diagnostic.label("use a third host that is not a VM or container on either node"));
             }
@@ -116,10 +117,10 @@ pub(crate) fn check(page: Page<'_>, file: &HaCf, timing: Option<&Timing>, found:
 
 /// Warns about a witness that runs on a cluster node, as far as this is visible without DNS.
 pub(crate) fn check_host(
-    page: Page<'_>,
+    page: SourceText<'_>,
     file: &HaCf,
     me: Option<&NodeName>,
-    around: &Surroundings,
+    around: &HostFacts,
 ) -> Option<Diagnostic> {
     let witness = file.witness.as_ref()?;
     let own: Vec<IpAddr> = around.interfaces.iter().flat_map(|it| &it.networks).map(|(address, _)| *address).collect();
@@ -128,18 +129,18 @@ pub(crate) fn check_host(
     let node =
         nodes.find(|node| witness.value.fails_with(node, if Some(*node) == me { &own } else { &[] }, literal))?;
     // A witness with the name of a node is already reported as an error.
-    let is_error = matches!(&witness.value, Witness::Machine { name, .. } if name == node);
+    let is_error = matches!(&witness.value, WitnessConfig::Machine { name, .. } if name == node);
     (!is_error).then(|| page.at(Severity::Warning, "witness-on-node", &witness.span, witness.value.explain_host(node)))
 }
 
-pub(crate) fn of(witness: Option<&Witness>, nodes: &[NodeName], timing: &Timing) -> Option<Third> {
+pub(crate) fn of(witness: Option<&WitnessConfig>, nodes: &[NodeName], timing: &Timing) -> Option<QuorumSettings> {
     let voice = match witness {
-        Some(witness) => witness.voice(timing.deadtime()),
-        None if nodes.len() == 3 => ThirdVoice::Node,
+        Some(witness) => witness.voter(timing.deadtime()),
+        None if nodes.len() == 3 => ThirdVoter::Node,
         None => return None,
     };
     let mut names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     names.sort_unstable();
     let digest = GroupId::of_key(&format!("{voice} {} {}", names.join(" "), timing.deadtime().as_micros())).0;
-    Some(Third { voice, digest, extended: true })
+    Some(QuorumSettings { voter: voice, digest, extended: true })
 }

@@ -1,6 +1,6 @@
 //! Combines the timeouts of ha.cf with the profile and Heartbeat's defaults, and checks that they are consistent.
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::{show, with_unit};
 use crate::ha_cf::HaCf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use systole_core::{Timing, TimingError};
 
 /// Builds the timing. Each invalid value is reported and replaced by a valid one, so that one run finds all errors.
 /// Returns `None` only if that does not produce a valid timing.
-pub(crate) fn check(page: Page<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
+pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnostic>) -> Option<Timing> {
     let of_profile = |name: &str| file.profile.as_ref().and_then(|profile| profile.value.time(name));
     // An explicit directive overrides the profile.
     let own = |name: &str| file.times.get(name).map(|t| t.value);
@@ -77,7 +77,7 @@ pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
 }
 
 /// Builds the warning for a warntime above deadtime, which would never trigger.
-fn late_warning(page: Page<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
+fn late_warning(page: SourceText<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
     let deadtime_text = with_unit(deadtime);
     let message = format!("warntime is longer than the deadtime of {deadtime_text}");
     let line = format!("warntime {}", show(deadtime / 2));
@@ -93,7 +93,7 @@ fn late_warning(page: Page<'_>, file: &HaCf, deadtime: Duration) -> Diagnostic {
 
 /// Returns `deadping`, which defaults to deadtime. A value that is too small is reported as an error and returned
 /// unchanged.
-pub(crate) fn deadping(page: Page<'_>, file: &HaCf, timing: &Timing, found: &mut Vec<Diagnostic>) -> Duration {
+pub(crate) fn deadping(page: SourceText<'_>, file: &HaCf, timing: &Timing, found: &mut Vec<Diagnostic>) -> Duration {
     let Some(given) = file.times.get("deadping") else { return timing.deadtime() };
     let keepalive = timing.keepalive();
     if given.value <= keepalive.saturating_mul(2) {
@@ -114,7 +114,7 @@ pub(crate) fn deadping(page: Page<'_>, file: &HaCf, timing: &Timing, found: &mut
 }
 
 fn report(
-    page: Page<'_>,
+    page: SourceText<'_>,
     file: &HaCf,
     error: TimingError,
     (name, repaired, why): (&str, Duration, String),

@@ -3,7 +3,7 @@
 //! characters are literal. No-break spaces have already been normalised.
 
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::words::{Line, Word, printable};
+use crate::words::{SourceLine, SourceWord, printable};
 use std::ops::Range;
 
 const BLANKS: [char; 2] = [' ', '\t'];
@@ -15,15 +15,15 @@ pub(crate) struct ExtensionLine {
     pub marker: Range<usize>,
     /// `#@?`: a version that does not understand the line skips it.
     pub optional: bool,
-    pub tokens: Vec<Token>,
+    pub tokens: Vec<SettingToken>,
     /// The trailing comment including its `#`, or empty.
     pub comment: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Token {
+pub(crate) struct SettingToken {
     /// The text without enclosing quotes or a trailing comma. The span covers `raw`.
-    pub word: Word,
+    pub word: SourceWord,
     /// The text as written, for values in which a comma or quote may be intentional.
     pub raw: String,
     pub quotes: Quotes,
@@ -39,7 +39,7 @@ pub(crate) enum Quotes {
     Unclosed,
 }
 
-impl Token {
+impl SettingToken {
     /// Returns whether the token was written with a trailing comma.
     pub fn ends_in_comma(&self) -> bool {
         self.raw.ends_with(',')
@@ -53,7 +53,7 @@ impl Token {
 
 impl ExtensionLine {
     /// Tokenises the line, or returns `None` if it is not a `#@` line.
-    pub fn of(line: Line<'_>) -> Option<ExtensionLine> {
+    pub fn of(line: SourceLine<'_>) -> Option<ExtensionLine> {
         let (start, bytes) = line.extension()?;
         let text = printable(bytes);
         let optional = bytes.starts_with(b"?");
@@ -64,8 +64,8 @@ impl ExtensionLine {
             let (raw, text, quotes) = first_token(rest);
             if !raw.trim_matches(',').is_empty() {
                 let clean = bytes[at..].starts_with(raw.as_bytes());
-                let word = Word { text, span: start + at..start + at + raw.len(), clean };
-                tokens.push(Token { word, raw: raw.to_owned(), quotes });
+                let word = SourceWord { text, span: start + at..start + at + raw.len(), clean };
+                tokens.push(SettingToken { word, raw: raw.to_owned(), quotes });
             }
             rest = rest[raw.len()..].trim_start_matches(BLANKS);
         }
@@ -73,7 +73,7 @@ impl ExtensionLine {
     }
 
     /// Returns the values of all tokens.
-    pub fn words(&self) -> Vec<Word> {
+    pub fn words(&self) -> Vec<SourceWord> {
         self.tokens.iter().map(|token| token.word.clone()).collect()
     }
 

@@ -1,7 +1,7 @@
 //! Explains errors caused by quotes or typographic dashes pasted from a word processor or web page. Only words that
 //! already have an error are examined, because such characters are valid in comments, paths and mail subjects.
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 
 const QUOTES: [char; 14] = [
     '"', '\'', '`', '\u{b4}', '\u{2018}', '\u{2019}', '\u{201a}', '\u{201b}', '\u{201c}', '\u{201d}', '\u{201e}',
@@ -16,7 +16,7 @@ fn plain(word: &str) -> Option<String> {
 }
 
 /// Adds an explanation and a fix if quotes or dashes caused the error.
-pub(crate) fn explain(page: Page<'_>, diagnostic: Diagnostic) -> Diagnostic {
+pub(crate) fn explain(page: SourceText<'_>, diagnostic: Diagnostic) -> Diagnostic {
     let Some(place) = diagnostic.place.as_ref().filter(|_| diagnostic.severity == Severity::Error) else {
         return diagnostic;
     };

@@ -6,20 +6,20 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_core::Retries;
+use systole_core::RetryLimit;
 
 /// The options of one resource, or the defaults from ha.cf. Unset options are `None`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Watching {
-    pub monitor: Option<Monitor>,
+pub struct ServiceOptions {
+    pub monitor: Option<MonitorInterval>,
     /// The timeout of one health check.
     pub timeout: Option<Duration>,
     pub start: Option<Duration>,
     pub stop: Option<Duration>,
     pub stop_fail: Option<StopFail>,
-    pub check: Option<Check>,
-    pub expect: Option<Expect>,
+    pub check: Option<CheckSpec>,
+    pub expect: Option<ExpectedResponse>,
     /// The service runs on every node that may run its group.
     pub warm: Option<bool>,
     /// The replica may run standalone whenever the peer is unreachable.
@@ -27,11 +27,11 @@ pub struct Watching {
     pub alone: Option<bool>,
 }
 
-impl Watching {
+impl ServiceOptions {
     /// Fills unset options from the defaults in `usual`.
     #[must_use]
-    pub fn or(&self, usual: &Watching) -> Watching {
-        Watching {
+    pub fn or(&self, usual: &ServiceOptions) -> ServiceOptions {
+        ServiceOptions {
             monitor: self.monitor.or(usual.monitor),
             timeout: self.timeout.or(usual.timeout),
             start: self.start.or(usual.start),
@@ -48,7 +48,7 @@ impl Watching {
 /// The health check interval: `monitor=15s` or `monitor=off`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Monitor {
+pub enum MonitorInterval {
     Every(Duration),
     Off,
 }
@@ -67,10 +67,10 @@ pub enum StopFail {
 /// A health check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Check {
-    Http(Url),
+pub enum CheckSpec {
+    Http(CheckUrl),
     /// The server must respond with TLS. The HTTP response is not checked.
-    Https(Url),
+    Https(CheckUrl),
     Tcp {
         host: String,
         port: u16,
@@ -85,7 +85,7 @@ pub enum Check {
 
 /// The host, port and path of a health check URL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Url {
+pub struct CheckUrl {
     /// A host name or IP address, without brackets.
     pub host: String,
     pub port: u16,
@@ -95,25 +95,25 @@ pub struct Url {
 /// The expected HTTP response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Expect {
+pub enum ExpectedResponse {
     Status(u16),
     Text(String),
 }
 
-impl fmt::Display for Check {
+impl fmt::Display for CheckSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Check::Http(url) => write!(f, "http://{url}"),
-            Check::Https(url) => write!(f, "https://{url}"),
-            Check::Tcp { host, port } => write!(f, "tcp://{}:{port}", bracketed(host)),
-            Check::Unit => f.write_str("unit"),
-            Check::Proc(name) => write!(f, "proc={name}"),
-            Check::Cmd(path) => write!(f, "cmd={}", path.display()),
+            CheckSpec::Http(url) => write!(f, "http://{url}"),
+            CheckSpec::Https(url) => write!(f, "https://{url}"),
+            CheckSpec::Tcp { host, port } => write!(f, "tcp://{}:{port}", bracketed(host)),
+            CheckSpec::Unit => f.write_str("unit"),
+            CheckSpec::Proc(name) => write!(f, "proc={name}"),
+            CheckSpec::Cmd(path) => write!(f, "cmd={}", path.display()),
         }
     }
 }
 
-impl fmt::Display for Url {
+impl fmt::Display for CheckUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}{}", bracketed(&self.host), self.port, self.path)
     }
@@ -166,11 +166,11 @@ pub(crate) enum SettingError {
     HttpStatus,
 }
 
-pub(crate) fn monitor(text: &str) -> Result<Monitor, SettingError> {
+pub(crate) fn monitor(text: &str) -> Result<MonitorInterval, SettingError> {
     if text == "off" {
-        return Ok(Monitor::Off);
+        return Ok(MonitorInterval::Off);
     }
-    time(text).map(Monitor::Every).map_err(|why| SettingError::Interval(why.into()))
+    time(text).map(MonitorInterval::Every).map_err(|why| SettingError::Interval(why.into()))
 }
 
 /// Parses a non-zero duration.
@@ -182,13 +182,13 @@ pub(crate) fn time(text: &str) -> Result<Duration, SettingError> {
 }
 
 /// Parses a restart limit such as `3/10m`.
-pub(crate) fn retries(text: &str) -> Result<Retries, SettingError> {
+pub(crate) fn retries(text: &str) -> Result<RetryLimit, SettingError> {
     let (count, within) = text.split_once('/').ok_or(SettingError::Retries)?;
     let count: u32 = count.parse().map_err(|_| SettingError::Retries)?;
     if count > 1000 {
         return Err(SettingError::TooManyRetries);
     }
-    Ok(Retries { count, within: time(within).map_err(|why| SettingError::RetryPeriod(why.into()))? })
+    Ok(RetryLimit { count, within: time(within).map_err(|why| SettingError::RetryPeriod(why.into()))? })
 }
 
 pub(crate) fn stop_fail(text: &str) -> Result<StopFail, SettingError> {
@@ -208,24 +208,24 @@ pub(crate) fn yes_or_no(text: &str) -> Result<bool, SettingError> {
     }
 }
 
-pub(crate) fn check(text: &str) -> Result<Check, SettingError> {
+pub(crate) fn check(text: &str) -> Result<CheckSpec, SettingError> {
     if let Some(rest) = behind_scheme(text, "http") {
-        return url(rest, 80).map(Check::Http);
+        return url(rest, 80).map(CheckSpec::Http);
     }
     if let Some(rest) = behind_scheme(text, "https") {
-        return url(rest, 443).map(Check::Https);
+        return url(rest, 443).map(CheckSpec::Https);
     }
     if let Some(rest) = behind_scheme(text, "tcp") {
-        let Url { host, port, path } = url(rest, 0)?;
+        let CheckUrl { host, port, path } = url(rest, 0)?;
         if port == 0 || path != "/" || rest.ends_with('/') {
             return Err(SettingError::TcpAddress);
         }
-        return Ok(Check::Tcp { host, port });
+        return Ok(CheckSpec::Tcp { host, port });
     }
     match text.split_once('=') {
-        None if text == "unit" => Ok(Check::Unit),
-        Some(("proc", name)) if !name.is_empty() => Ok(Check::Proc(name.to_owned())),
-        Some(("cmd", path)) if path.starts_with('/') => Ok(Check::Cmd(path.into())),
+        None if text == "unit" => Ok(CheckSpec::Unit),
+        Some(("proc", name)) if !name.is_empty() => Ok(CheckSpec::Proc(name.to_owned())),
+        Some(("cmd", path)) if path.starts_with('/') => Ok(CheckSpec::Cmd(path.into())),
         Some(("proc", _)) => Err(SettingError::NoProcess),
         Some(("cmd", _)) => Err(SettingError::RelativeProgram),
         _ => Err(SettingError::NotOneOf(&[
@@ -244,17 +244,17 @@ fn behind_scheme<'a>(text: &'a str, scheme: &str) -> Option<&'a str> {
 }
 
 /// Parses `follow=`: the check that determines whether this node is the leader.
-pub(crate) fn follow(text: &str) -> Result<Check, SettingError> {
+pub(crate) fn follow(text: &str) -> Result<CheckSpec, SettingError> {
     match check(text) {
-        Ok(Check::Https(_)) => Err(SettingError::FollowHttps),
-        Ok(found @ (Check::Http(_) | Check::Cmd(_))) => Ok(found),
+        Ok(CheckSpec::Https(_)) => Err(SettingError::FollowHttps),
+        Ok(found @ (CheckSpec::Http(_) | CheckSpec::Cmd(_))) => Ok(found),
         Err(why) if behind_scheme(text, "http").is_some() || text.starts_with("cmd=") => Err(why),
         _ => Err(SettingError::NotOneOf(&["http://127.0.0.1:PORT/PATH", "cmd=/PATH"])),
     }
 }
 
 /// Parses a URL after its scheme. `usual` is the default port, or 0 if there is none.
-fn url(rest: &str, usual: u16) -> Result<Url, SettingError> {
+fn url(rest: &str, usual: u16) -> Result<CheckUrl, SettingError> {
     let (place, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
     if place.rsplit_once('@').is_some_and(|(login, _)| login.contains(':')) {
         return Err(SettingError::Credentials);
@@ -279,19 +279,19 @@ fn url(rest: &str, usual: u16) -> Result<Url, SettingError> {
         None => usual,
         Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or(SettingError::Port)?,
     };
-    Ok(Url { host: host.to_owned(), port, path: path.to_owned() })
+    Ok(CheckUrl { host: host.to_owned(), port, path: path.to_owned() })
 }
 
 /// Parses `expect=`: an HTTP status such as `200`, or text to find in the response.
-pub(crate) fn expect(text: &str) -> Result<Expect, SettingError> {
+pub(crate) fn expect(text: &str) -> Result<ExpectedResponse, SettingError> {
     if text.is_empty() {
         return Err(SettingError::EmptyExpect);
     }
     if text.bytes().all(|b| b.is_ascii_digit()) {
         let status = text.parse().ok().filter(|status| (100..600).contains(status));
-        return status.map(Expect::Status).ok_or(SettingError::HttpStatus);
+        return status.map(ExpectedResponse::Status).ok_or(SettingError::HttpStatus);
     }
-    Ok(Expect::Text(text.to_owned()))
+    Ok(ExpectedResponse::Text(text.to_owned()))
 }
 
 #[cfg(test)]

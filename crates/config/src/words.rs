@@ -6,7 +6,7 @@ use std::ops::Range;
 
 /// A physical line, without its line ending.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Line<'a> {
+pub(crate) struct SourceLine<'a> {
     /// Offset of the first byte in the file.
     pub start: usize,
     pub bytes: &'a [u8],
@@ -14,16 +14,16 @@ pub(crate) struct Line<'a> {
     pub carriage_return: bool,
 }
 
-impl<'a> Line<'a> {
+impl<'a> SourceLine<'a> {
     /// Returns the file offset just after the last byte.
     pub fn end(&self) -> usize {
         self.start + self.bytes.len()
     }
 
     /// The part before the first `#`.
-    pub fn code(&self) -> Line<'a> {
+    pub fn code(&self) -> SourceLine<'a> {
         let length = self.comment_at().unwrap_or(self.bytes.len());
-        Line { bytes: self.bytes.get(..length).unwrap_or_default(), ..*self }
+        SourceLine { bytes: self.bytes.get(..length).unwrap_or_default(), ..*self }
     }
 
     /// The comment, from its `#` on, with its offset in the file.
@@ -50,14 +50,14 @@ impl<'a> Line<'a> {
 }
 
 /// All lines of a file; a UTF-8 byte order mark at its start is skipped.
-pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = Line<'_>> {
+pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = SourceLine<'_>> {
     let mut start = if text.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
     std::iter::from_fn(move || {
         let rest = text.get(start..).filter(|rest| !rest.is_empty())?;
         let length = rest.iter().position(|b| *b == b'\n').unwrap_or(rest.len());
         let raw = rest.get(..length).unwrap_or_default();
         let bytes = raw.strip_suffix(b"\r").unwrap_or(raw);
-        let line = Line { start, bytes, carriage_return: bytes.len() < raw.len() };
+        let line = SourceLine { start, bytes, carriage_return: bytes.len() < raw.len() };
         start += length + 1;
         Some(line)
     })
@@ -65,7 +65,7 @@ pub(crate) fn lines(text: &[u8]) -> impl Iterator<Item = Line<'_>> {
 
 /// A word. Byte `i` of `text` is at offset `span.start + i` in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Word {
+pub(crate) struct SourceWord {
     /// Unprintable bytes are shown as `?`, see [`printable`].
     pub text: String,
     pub span: Range<usize>,
@@ -91,14 +91,14 @@ pub(crate) fn blank(byte: u8) -> bool {
 }
 
 /// Splits bytes that begin at `start` of the file.
-pub(crate) fn words(bytes: &[u8], start: usize, separator: fn(u8) -> bool) -> Vec<Word> {
+pub(crate) fn words(bytes: &[u8], start: usize, separator: fn(u8) -> bool) -> Vec<SourceWord> {
     let mut found = Vec::new();
     let mut position = start;
     for piece in bytes.split(|b| separator(*b)) {
         if !piece.is_empty() {
             let text = printable(piece);
             let clean = text.as_bytes() == piece;
-            found.push(Word { text, span: position..position + piece.len(), clean });
+            found.push(SourceWord { text, span: position..position + piece.len(), clean });
         }
         position += piece.len() + 1;
     }

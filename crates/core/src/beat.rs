@@ -4,7 +4,7 @@
 
 use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::replication::ReplicaReport;
-use crate::right::CopyWord;
+use crate::right::GrantAnnouncement;
 use crate::vote::Vote;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ pub const BEAT_VERSION: u16 = 7;
 /// The heartbeat version that adds witness challenges and responses. Sent only to peers that announce support for it.
 pub const BEAT_WITH_CHALLENGE: u16 = 7;
 /// The heartbeat version that adds the state of replicas.
-pub const BEAT_WITH_COPIES: u16 = 6;
+pub const BEAT_WITH_REPLICAS: u16 = 6;
 /// The heartbeat version that adds the quorum vote.
 pub const BEAT_WITH_VOTE: u16 = 5;
 /// The heartbeat version that adds neighbour reports and maintenance.
-pub const BEAT_WITH_OUTLOOK: u16 = 4;
+pub const BEAT_WITH_NEIGHBOURS: u16 = 4;
 /// The heartbeat version that adds planned restarts.
 pub const BEAT_WITH_RESTART: u16 = 3;
 /// The heartbeat version that adds the count of reachable ping nodes.
@@ -26,10 +26,10 @@ pub const BEAT_WITH_PINGS: u16 = 2;
 /// The base heartbeat version, which every release understands.
 pub const BEAT_WITHOUT_PINGS: u16 = 1;
 
-/// Maximum length of [`Pause::why`], in bytes. It must fit into every heartbeat on a serial link.
-pub const WHY_MAX: usize = 100;
+/// Maximum length of [`MaintenanceRecord::why`], in bytes. It must fit into every heartbeat on a serial link.
+pub const MAINTENANCE_REASON_MAX: usize = 100;
 /// Maximum number of groups that one maintenance can name.
-pub const NAMED_MAX: usize = 32;
+pub const MAINTENANCE_GROUPS_MAX: usize = 32;
 
 /// The Systole part of a `status` message.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -52,42 +52,44 @@ pub struct Beat {
     pub back_within_ms: Option<u32>,
     /// The restarting peers for which the sender waits longer than deadtime. Version 3.
     #[serde(default)]
-    pub waits: Vec<Waits>,
+    pub waits: Vec<RestartWait>,
     /// The neighbours that the sender reaches, reported while heartbeats fail on a service network. Version 4.
     #[serde(default)]
-    pub outlook: Option<Outlook>,
+    #[serde(rename = "outlook")]
+    pub neighbours: Option<NeighbourReport>,
     /// The groups under maintenance, and the time left. Version 4.
     #[serde(default)]
-    pub maintenance: Option<Pause>,
+    pub maintenance: Option<MaintenanceRecord>,
     /// The sender's vote, if the cluster has a witness or a third node. Version 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote: Option<Vote>,
     /// The replication state of each group that has a replica. Version 6.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub copies: Vec<CopyWord>,
+    pub copies: Vec<GrantAnnouncement>,
     /// The reports of the replica scripts. They travel in a separate field, which older versions ignore.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replicas: Vec<ReplicaReport>,
     /// An acknowledgement for each peer whose heartbeats the sender receives.
-    pub hears: Vec<Hears>,
+    #[serde(rename = "hears")]
+    pub acks: Vec<PeerAck>,
     /// One claim per group of the sender's haresources.
     pub claims: Vec<Claim>,
 }
 
 /// Above this many claims, use binary search: every group is looked up on every input.
-const MANY: usize = 16;
+const LINEAR_SEARCH_MAX: usize = 16;
 
 impl Beat {
     /// Sorts a long list of claims by group, so that `claim` can use binary search.
     pub(crate) fn sorted(mut self: Arc<Beat>) -> Arc<Beat> {
-        if self.claims.len() > MANY && !self.claims.is_sorted_by_key(|claim| claim.group) {
+        if self.claims.len() > LINEAR_SEARCH_MAX && !self.claims.is_sorted_by_key(|claim| claim.group) {
             Arc::make_mut(&mut self).claims.sort_by_key(|claim| claim.group);
         }
         self
     }
 
     pub(crate) fn claim(&self, group: GroupId) -> Option<&Claim> {
-        if self.claims.len() > MANY
+        if self.claims.len() > LINEAR_SEARCH_MAX
             && let Ok(place) = self.claims.binary_search_by_key(&group, |claim| claim.group)
         {
             return self.claims.get(place);
@@ -99,7 +101,7 @@ impl Beat {
     ///
     /// These are the groups that it ran, or that its crash notice marks as `Failed`. A clean shutdown marks them as
     /// `Unable`.
-    pub(crate) fn ended_with(&self) -> impl Iterator<Item = GroupId> + '_ {
+    pub(crate) fn groups_at_crash(&self) -> impl Iterator<Item = GroupId> + '_ {
         let died = |c: &Claim| self.leaving && c.state == ClaimState::Idle && c.fitness == Fitness::Failed;
         self.claims.iter().filter(move |c| c.state.runs() || died(c)).map(|c| c.group)
     }
@@ -107,7 +109,7 @@ impl Beat {
 
 /// An acknowledgement: the newest generation and sequence number that the sender has received from `node`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Hears {
+pub struct PeerAck {
     pub node: NodeName,
     pub generation: Generation,
     pub sequence: Sequence,
@@ -115,16 +117,16 @@ pub struct Hears {
 
 /// The results of the sender's neighbour probes, used to find out which node clients can still reach.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Outlook {
+pub struct NeighbourReport {
     /// True if the sender itself misses the peer's heartbeats on that network; false if it probes because the peer
     /// does.
     pub misses: bool,
-    pub seen: Vec<Seen>,
+    pub seen: Vec<NeighbourResult>,
 }
 
 /// A host outside the cluster that has answered the sender's probes recently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Seen {
+pub struct NeighbourResult {
     /// Digest of the host's IP address.
     pub id: u32,
     /// Whether the host still answers.
@@ -133,7 +135,7 @@ pub struct Seen {
 
 /// Confirms a planned restart: the sender waits `for_ms` from the last heartbeat of `node`, regardless of deadtime.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Waits {
+pub struct RestartWait {
     pub node: NodeName,
     pub for_ms: u32,
 }
@@ -142,15 +144,15 @@ pub struct Waits {
 ///
 /// The record with the higher number wins. Starting, extending and ending maintenance each create a new record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Pause {
+pub struct MaintenanceRecord {
     pub number: u64,
     /// The time left, or 0 once maintenance has ended. It is relative, so that the nodes' clocks are never compared.
     pub left_ms: u32,
     /// The time during which a node that missed this record may still follow the previous one.
     pub echo_ms: u32,
-    /// The groups under maintenance, at most [`NAMED_MAX`]. Empty means all groups.
+    /// The groups under maintenance, at most [`MAINTENANCE_GROUPS_MAX`]. Empty means all groups.
     pub groups: Vec<GroupId>,
-    /// The operator's reason: one line of at most [`WHY_MAX`] bytes.
+    /// The operator's reason: one line of at most [`MAINTENANCE_REASON_MAX`] bytes.
     pub why: String,
 }
 

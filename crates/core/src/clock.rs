@@ -3,24 +3,24 @@
 //! Checking a deadline with `due` also schedules a wake-up for it, so no rule can wait without being woken. The core
 //! never reads a system clock: the time arrives with each input.
 
-use crate::node::Stalls;
+use crate::node::StallHistory;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Clock {
+pub(crate) struct CoreClock {
     pub(crate) now: Moment,
     /// The next wake-up time. Rules set it through `&self`; it is atomic because the simulator shares clusters between
     /// threads.
     alarm: AtomicU64,
     /// The periods in which this process did not run.
-    pub(crate) stalls: Stalls,
+    pub(crate) stalls: StallHistory,
 }
 
-impl Clock {
-    pub(crate) fn starting(now: Moment) -> Clock {
-        Clock { now, alarm: AtomicU64::new(u64::MAX), stalls: Stalls::default() }
+impl CoreClock {
+    pub(crate) fn starting(now: Moment) -> CoreClock {
+        CoreClock { now, alarm: AtomicU64::new(u64::MAX), stalls: StallHistory::default() }
     }
 
     /// Clears the wake-up time. Every rule that still waits sets it again when it is next evaluated.
@@ -38,7 +38,7 @@ impl Clock {
     }
 
     /// Schedules an immediate wake-up.
-    pub(crate) fn ring(&self) {
+    pub(crate) fn wake_now(&self) {
         self.alarm.store(self.now.0, Relaxed);
     }
 
@@ -47,8 +47,8 @@ impl Clock {
     }
 }
 
-impl Clone for Clock {
-    fn clone(&self) -> Clock {
-        Clock { now: self.now, alarm: AtomicU64::new(self.alarm().0), stalls: self.stalls.clone() }
+impl Clone for CoreClock {
+    fn clone(&self) -> CoreClock {
+        CoreClock { now: self.now, alarm: AtomicU64::new(self.alarm().0), stalls: self.stalls.clone() }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Command {
+pub(crate) enum SuggestedCommand {
     ShowStatus,
     Standby,
     Takeover,
@@ -16,19 +16,19 @@ pub(crate) enum Command {
     EndMaintenance,
 }
 
-impl fmt::Display for Command {
+impl fmt::Display for SuggestedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Command::ShowStatus => "systole status",
-            Command::Standby => "systole standby",
-            Command::Takeover => "systole takeover",
-            Command::TakeoverNow => "systole takeover --now",
-            Command::AcceptLoss => "systole takeover --now --accept-loss",
-            Command::Cleanup => "systole cleanup",
-            Command::Reload => "systole reload",
-            Command::StopAndStart => "systemctl restart systoled",
-            Command::ProlongMaintenance => "systole maintenance on --for 24h",
-            Command::EndMaintenance => "systole maintenance off",
+            SuggestedCommand::ShowStatus => "systole status",
+            SuggestedCommand::Standby => "systole standby",
+            SuggestedCommand::Takeover => "systole takeover",
+            SuggestedCommand::TakeoverNow => "systole takeover --now",
+            SuggestedCommand::AcceptLoss => "systole takeover --now --accept-loss",
+            SuggestedCommand::Cleanup => "systole cleanup",
+            SuggestedCommand::Reload => "systole reload",
+            SuggestedCommand::StopAndStart => "systemctl restart systoled",
+            SuggestedCommand::ProlongMaintenance => "systole maintenance on --for 24h",
+            SuggestedCommand::EndMaintenance => "systole maintenance off",
         })
     }
 }

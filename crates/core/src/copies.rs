@@ -12,35 +12,40 @@ mod report;
 pub(crate) mod standing;
 mod steering;
 
-use crate::input::AskId;
+use crate::input::RequestId;
 use crate::peer::Peer;
 use crate::replication::{DataState, DetailKind, ReplicaDetail, ReplicaFacts, ReplicaReport};
-use crate::right::{CopySettings, CopyWord, Fit, Line, Record, Records, Steer};
+use crate::right::{
+    GrantAnnouncement, GrantRecord, GrantRecords, GrantTerm, ReplicaInstruction, ReplicaSettings, SyncState,
+};
 use crate::time::Moment;
-use crate::vote::Seat;
+use crate::vote::NodeIndex;
 use serde::{Deserialize, Serialize};
-use standing::Standing;
+use standing::GrantState;
 
 /// The local side of one replicated data set, whether it is currently the primary or the replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Replica {
-    settings: CopySettings,
-    standing: Standing,
+pub(crate) struct LocalReplica {
+    settings: ReplicaSettings,
+    #[serde(rename = "standing")]
+    grant: GrantState,
     /// When the persisted grant record last changed.
     changed: Moment,
     /// The witness's identity and the latest term that it has reported.
-    answer: Option<(u32, Line)>,
+    answer: Option<(u32, GrantTerm)>,
     /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
     folder: Option<Moment>,
     /// The latest instruction to the hands process. `None` until one has been sent.
-    steer: Option<Steer>,
+    #[serde(rename = "steer")]
+    instruction: Option<ReplicaInstruction>,
     serials: u64,
-    seen: Seen,
+    seen: ObservedReplica,
     /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
     /// deadlines.
-    handlers: Vec<(AskId, Moment)>,
+    handlers: Vec<(RequestId, Moment)>,
     /// The operator's override, while a forced takeover is in progress.
-    leave: Option<Leave>,
+    #[serde(rename = "leave")]
+    grant_override: Option<GrantOverride>,
     /// Whether the switch to standalone has been reported.
     told_alone: bool,
     /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
@@ -54,10 +59,10 @@ pub(crate) struct Replica {
 
 /// The state of the local replica, as last reported by the hands process.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Seen {
+struct ObservedReplica {
     writes: bool,
     /// The sync state, with the serial number of the instruction after which it was observed.
-    fit: Option<(u64, Fit)>,
+    fit: Option<(u64, SyncState)>,
     trouble: Option<String>,
     #[serde(default)]
     facts: Option<ReplicaFacts>,
@@ -67,7 +72,7 @@ struct Seen {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Leave {
+pub(crate) enum GrantOverride {
     /// The operator confirms that the peer is powered off.
     Off,
     /// The operator accepts losing any writes that the peer committed standalone.
@@ -77,36 +82,36 @@ pub(crate) enum Leave {
 /// Progress of persisting the grant records. Until they are written, no primary starts or goes standalone, and the
 /// records do not change.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) enum Shelf {
+pub(crate) enum GrantPersistence {
     /// The state at startup. The previous hands process may have written the records after this daemon read them, so
     /// they are written again.
     #[default]
     Unconfirmed,
-    Writing(Records),
+    Writing(GrantRecords),
     Written,
 }
 
-impl Replica {
-    pub(crate) fn new(settings: CopySettings, me: Seat, records: &Records, now: Moment) -> Replica {
-        Replica {
+impl LocalReplica {
+    pub(crate) fn new(settings: ReplicaSettings, me: NodeIndex, records: &GrantRecords, now: Moment) -> LocalReplica {
+        LocalReplica {
             settings,
-            standing: Standing::booted(me, records.get(&settings.id).copied().unwrap_or(Record::UNKNOWN)),
+            grant: GrantState::booted(me, records.get(&settings.id).copied().unwrap_or(GrantRecord::UNKNOWN)),
             changed: now,
             answer: None,
             folder: None,
-            steer: None,
+            instruction: None,
             serials: 0,
-            seen: Seen::default(),
+            seen: ObservedReplica::default(),
             handlers: Vec::new(),
-            leave: None,
+            grant_override: None,
             told_alone: false,
             verified: false,
             comparing_since: None,
         }
     }
 
-    pub(crate) fn word(&self) -> CopyWord {
-        self.standing.word(self.settings.id)
+    pub(crate) fn announcement(&self) -> GrantAnnouncement {
+        self.grant.announcement(self.settings.id)
     }
 
     /// The report for this node's heartbeat.
@@ -126,8 +131,8 @@ impl Replica {
 
     /// The report of a peer that is alive.
     fn report_of<'a>(&self, peer: &'a Peer) -> Option<&'a ReplicaReport> {
-        self.word_of(peer)?;
-        peer.life.beat.as_ref()?.replicas.iter().find(|report| report.copy == self.settings.id)
+        self.announcement_of(peer)?;
+        peer.incarnation.beat.as_ref()?.replicas.iter().find(|report| report.copy == self.settings.id)
     }
 
     fn data(&self) -> Option<DataState> {
@@ -143,28 +148,31 @@ impl Replica {
     }
 
     pub(crate) fn lose_hands(&mut self) {
-        (self.steer, self.folder, self.seen) = (None, None, Seen::default());
+        (self.instruction, self.folder, self.seen) = (None, None, ObservedReplica::default());
     }
 
-    fn line(&self) -> Line {
-        self.standing.record.line
+    fn term(&self) -> GrantTerm {
+        self.grant.record.term
     }
 
     /// The grant state in the peer's last heartbeat, even if the peer is dead.
-    fn last_word(&self, peer: &Peer) -> Option<CopyWord> {
-        let beat = peer.life.beat.as_ref()?;
-        beat.copies.iter().find(|word| word.copy == self.settings.id && word.line.number < Line::NUMBER_MAX).copied()
+    fn last_announcement(&self, peer: &Peer) -> Option<GrantAnnouncement> {
+        let beat = peer.incarnation.beat.as_ref()?;
+        beat.copies
+            .iter()
+            .find(|word| word.replica == self.settings.id && word.term.number < GrantTerm::NUMBER_MAX)
+            .copied()
     }
 
     /// The peer's grant state, if the peer is alive and its heartbeats are proven not to be replayed.
-    fn word_of(&self, peer: &Peer) -> Option<CopyWord> {
-        if peer.is_alive() && peer.life.proof.given { self.last_word(peer) } else { None }
+    fn announcement_of(&self, peer: &Peer) -> Option<GrantAnnouncement> {
+        if peer.is_alive() && peer.incarnation.proof.given { self.last_announcement(peer) } else { None }
     }
 
     /// Whether write grants are bypassed: `alone=yes` is set and the peer (an older version or Heartbeat) does not
     /// support them.
-    fn is_unruled(&self, peer: &Peer) -> bool {
-        let speaks = peer.is_old() || peer.is_alive() && peer.life.beat.is_some();
-        self.settings.risk && speaks && self.last_word(peer).is_none()
+    fn bypasses_grants(&self, peer: &Peer) -> bool {
+        let speaks = peer.is_legacy() || peer.is_alive() && peer.incarnation.beat.is_some();
+        self.settings.risk && speaks && self.last_announcement(peer).is_none()
     }
 }

@@ -36,7 +36,7 @@ const FLOOR: Duration = Duration::from_millis(800);
 const FLOOR_FAST: Duration = Duration::from_millis(250);
 const FAST_KEEPALIVE: Duration = Duration::from_millis(50);
 /// Heartbeat gaps must be observed for a day before a timeout is derived from them.
-pub(crate) const LEARNT_S: u64 = 24 * 3600;
+pub(crate) const LEARNING_PERIOD_S: u64 = 24 * 3600;
 /// The interval between heartbeat requests to a silent peer.
 pub(crate) const PROBE_PAUSE: Duration = Duration::from_millis(20);
 /// How long a peer has to answer the first heartbeat request; with a configured minimum timeout, a third of that. Three
@@ -47,7 +47,7 @@ const ANSWER_FAST: Duration = Duration::from_millis(150);
 const REFUSED: Duration = Duration::from_millis(100);
 /// The duration of a host check. A kernel answers within a millisecond even if its daemon hangs, but one probe in ten
 /// may be lost.
-pub(crate) const EXAMINED: Duration = Duration::from_millis(200);
+pub(crate) const HOST_CHECK_TIME: Duration = Duration::from_millis(200);
 /// The number of heartbeats that a peer must miss if no neighbour confirms that our network works.
 const UNWITNESSED: u32 = 3;
 const PROBES_MIN: u32 = 3;
@@ -57,43 +57,44 @@ const CENTURY_S: f64 = 100.0 * 365.25 * 24.0 * 3600.0;
 
 /// Statistics on the gaps between a peer's heartbeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Observed {
+pub struct ObservedGaps {
     /// The longest heartbeat gap of the last seven days that was not a failure.
     pub worst_ms: u64,
     /// How many seconds of the last seven days the peer was observed.
     pub for_s: u64,
     /// The longest gap in host probe replies of the last seven days that was not a failure.
     #[serde(default)]
-    pub pulse_ms: u64,
+    #[serde(rename = "pulse_ms")]
+    pub probe_gap_ms: u64,
 }
 
 impl Timing {
     /// The heartbeat gap after which a peer is suspected and is asked for a heartbeat.
-    pub(crate) fn suspicion(&self) -> Duration {
+    pub(crate) fn suspicion_timeout(&self) -> Duration {
         self.keepalive() + self.keepalive() / 4 + Duration::from_millis(5)
     }
 
     /// The timeout for a peer whose kernel reports that the heartbeat port is closed.
-    pub(crate) fn refused_verdict(&self) -> Duration {
-        self.suspicion() + REFUSED
+    pub(crate) fn closed_port_timeout(&self) -> Duration {
+        self.suspicion_timeout() + REFUSED
     }
 
     /// The timeout for a peer whose direct link lost carrier, if no neighbour confirms that our network works.
-    pub(crate) fn unwitnessed_verdict(&self) -> Duration {
+    pub(crate) fn unconfirmed_timeout(&self) -> Duration {
         self.keepalive().saturating_mul(UNWITNESSED)
     }
 
     /// The adaptive failure timeout, or `None` if there is none shorter than deadtime. `loss` is the packet loss ratio.
-    pub fn early_verdict(&self, observed: Observed, loss: f64) -> Option<Duration> {
+    pub fn adaptive_timeout(&self, observed: ObservedGaps, loss: f64) -> Option<Duration> {
         let (floor, answer) = match self.fastdead() {
             FastDead::Auto if self.keepalive() <= FAST_KEEPALIVE => (FLOOR_FAST, ANSWER_FAST),
             FastDead::Auto => (FLOOR, ANSWER),
             own => own.floor().map(|floor| (floor, floor / 3))?,
         };
-        if observed.for_s < LEARNT_S {
+        if observed.for_s < LEARNING_PERIOD_S {
             return None;
         }
-        let asked = self.suspicion() + answer.max(PROBE_PAUSE * self.probes(loss));
+        let asked = self.suspicion_timeout() + answer.max(PROBE_PAUSE * self.probes(loss));
         // A gap can be one keepalive plus a stall. Tolerate twice the longest stall observed.
         let worst = Duration::from_millis(observed.worst_ms);
         let twice = self.keepalive() + worst.saturating_sub(self.keepalive()) * 2;
@@ -117,8 +118,8 @@ impl Timing {
     }
 
     /// Suggests a `deadtime` if the configured one is much too short or too long for the observed gaps.
-    pub fn better_deadtime(&self, observed: Observed) -> Option<Duration> {
-        if observed.for_s < LEARNT_S {
+    pub fn better_deadtime(&self, observed: ObservedGaps) -> Option<Duration> {
+        if observed.for_s < LEARNING_PERIOD_S {
             return None;
         }
         let worst = Duration::from_millis(observed.worst_ms);

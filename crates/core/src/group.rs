@@ -25,63 +25,70 @@ mod suspension;
 mod warm;
 mod warming;
 
-pub(crate) use failures::PAUSE_MAX;
-pub(crate) use probes::Probes;
-pub(crate) use reason::Move;
-pub(crate) use state::{Ailing, Gift, Hold, Interruption, Leftover, State, Step, Uncabled, Warm};
+pub(crate) use failures::RETRY_DELAY_MAX;
+pub(crate) use probes::ArpProbeState;
+pub(crate) use reason::StopReason;
+pub(crate) use state::{
+    ActiveGroup, DeferredFailure, GroupRelease, GroupState, GroupStep, Interruption, LeftoverState, ServiceCarrierLoss,
+    WarmServices,
+};
 
 use crate::beat::{Beat, Claim, ClaimState, Fitness};
-use crate::copies::Replica;
-use crate::decision::Decision;
+use crate::copies::LocalReplica;
+use crate::decision::GroupDecision;
 use crate::job::{JobId, JobKind};
 use crate::names::{NodeName, Sequence};
 use crate::settings::GroupSettings;
 use crate::time::Moment;
-use crate::told::Told;
-use crashes::Crashes;
-use failures::Failures;
-use lead::Following;
-use reach::Reach;
+use crate::told::RepeatFilter;
+use crashes::CrashHistory;
+use failures::FailureHistory;
+use lead::LeaderCheckState;
+use reach::ReachabilityHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Group {
+pub(crate) struct ManagedGroup {
     pub(crate) settings: GroupSettings,
-    pub(crate) state: State,
+    pub(crate) state: GroupState,
     /// The move that an operator has requested and that is not complete yet.
-    pub(crate) order: Option<Order>,
-    pub(crate) epochs: Epochs,
+    pub(crate) order: Option<MoveOrder>,
+    pub(crate) epochs: GroupEpochs,
     /// The group's failure history on this node.
-    pub(crate) failures: Failures,
+    pub(crate) failures: FailureHistory,
     /// The state of the group's warm services on this node.
-    pub(crate) warm: Warm,
+    pub(crate) warm: WarmServices,
     /// The result of the leader check, if the group follows a leader.
     #[serde(default)]
-    pub(crate) following: Following,
+    pub(crate) following: LeaderCheckState,
     /// The replication state, if the group's data is replicated between the nodes.
     #[serde(default)]
-    pub(crate) copy: Option<Replica>,
-    pub(crate) others: Others,
+    #[serde(rename = "copy")]
+    pub(crate) replica: Option<LocalReplica>,
+    pub(crate) others: PeerObservations,
     /// The reason why a service address matches no interface of this node.
-    pub(crate) lacks: Option<String>,
+    #[serde(rename = "lacks")]
+    pub(crate) missing_interface: Option<String>,
     pub(crate) job: Option<(JobId, JobKind)>,
     /// The ARP probes for the service addresses.
-    pub(crate) wire: Probes,
+    #[serde(rename = "wire")]
+    pub(crate) arp: ArpProbeState,
     /// Tracks whether a peer reaches more ping nodes than this node.
-    pub(crate) reach: Reach,
-    pub(crate) account: Account,
+    pub(crate) reach: ReachabilityHistory,
+    #[serde(rename = "account")]
+    pub(crate) explanation: StateExplanation,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Order {
+pub(crate) enum MoveOrder {
     Here,
     To(NodeName),
 }
 
 /// The epochs that this node knows for a group. The epoch increases each time a node takes the group.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Epochs {
+pub(crate) struct GroupEpochs {
     /// This node's epoch while it runs the group; otherwise the highest one known.
     pub(crate) known: u64,
     /// The epoch in which this node last ran the group, or 0 if it never did.
@@ -99,9 +106,9 @@ pub(crate) struct Epochs {
 
 /// What this node has observed about the group on its peers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Others {
+pub(crate) struct PeerObservations {
     /// The peers that crashed while running the group.
-    pub(crate) crashes: Crashes,
+    pub(crate) crashes: CrashHistory,
     /// The peers that already knew the group's epoch when this daemon started, and so have been up for longer.
     pub(crate) elders: BTreeSet<NodeName>,
     /// The time since which the home node has been alive and able to run the group.
@@ -121,65 +128,71 @@ pub(crate) struct Others {
 
 /// The explanation of a group's state, for the log, `status` and `why`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Account {
+pub(crate) struct StateExplanation {
     /// The time of the last state change. `why` gives its reason.
     pub(crate) since: Moment,
     pub(crate) why: String,
     /// The current reason why this node does not start the group.
     pub(crate) refusal: Option<String>,
     #[serde(default)]
-    pub(crate) told: Told<String>,
+    pub(crate) told: RepeatFilter<String>,
     /// The timeline of the last start or stop on this node.
-    pub(crate) decision: Decision,
+    pub(crate) decision: GroupDecision,
 }
 
-impl Group {
-    pub(crate) fn new(settings: GroupSettings, copy: Option<Replica>, now: Moment) -> Self {
+impl ManagedGroup {
+    pub(crate) fn new(settings: GroupSettings, copy: Option<LocalReplica>, now: Moment) -> Self {
         let why = "not yet checked which of the group's resources run on this node".to_owned();
-        Group {
+        ManagedGroup {
             settings,
-            state: State::Unlooked,
+            state: GroupState::Uninspected,
             order: None,
-            epochs: Epochs::default(),
-            failures: Failures::default(),
-            warm: Warm::default(),
-            following: Following::default(),
-            copy,
-            others: Others::default(),
-            lacks: None,
+            epochs: GroupEpochs::default(),
+            failures: FailureHistory::default(),
+            warm: WarmServices::default(),
+            following: LeaderCheckState::default(),
+            replica: copy,
+            others: PeerObservations::default(),
+            missing_interface: None,
             job: None,
-            wire: Probes::default(),
-            reach: Reach::default(),
-            account: Account { since: now, why, refusal: None, told: Told::default(), decision: Decision::at(now) },
+            arp: ArpProbeState::default(),
+            reach: ReachabilityHistory::default(),
+            explanation: StateExplanation {
+                since: now,
+                why,
+                refusal: None,
+                told: RepeatFilter::default(),
+                decision: GroupDecision::at(now),
+            },
         }
     }
 
     /// Returns the group's state on this node, as announced in heartbeats.
-    pub(crate) fn here(&self) -> ClaimState {
+    pub(crate) fn claim_state(&self) -> ClaimState {
         self.state.claim()
     }
 
     /// Records the epoch in a peer's heartbeat. The highest is kept, because heartbeats can arrive out of order.
-    pub(crate) fn hear_epoch(&mut self, beat: &Beat) {
+    pub(crate) fn record_epoch(&mut self, beat: &Beat) {
         let heard = beat.claim(self.settings.id).map_or(0, |claim| claim.epoch);
         self.epochs.heard = self.epochs.heard.max(heard);
     }
 
     /// Returns whether the group is known to be stopped on this node.
     pub(crate) fn is_free(&self) -> bool {
-        matches!(self.state, State::Idle(_) | State::Want { .. })
+        matches!(self.state, GroupState::Idle(_) | GroupState::Want { .. })
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
-        matches!(self.state, State::Stopping { .. } | State::Blocked)
+        matches!(self.state, GroupState::Stopping { .. } | GroupState::Blocked)
     }
 
-    pub(crate) fn hold(&self) -> Option<&Hold> {
-        if let State::Held(hold) = &self.state { Some(hold) } else { None }
+    pub(crate) fn hold(&self) -> Option<&ActiveGroup> {
+        if let GroupState::Held(hold) = &self.state { Some(hold) } else { None }
     }
 
-    pub(crate) fn hold_mut(&mut self) -> Option<&mut Hold> {
-        if let State::Held(hold) = &mut self.state { Some(hold) } else { None }
+    pub(crate) fn hold_mut(&mut self) -> Option<&mut ActiveGroup> {
+        if let GroupState::Held(hold) = &mut self.state { Some(hold) } else { None }
     }
 
     /// Returns whether the services run on this node with their addresses removed.
@@ -187,30 +200,30 @@ impl Group {
         self.hold().is_some_and(|hold| hold.suspension.is_some())
     }
 
-    pub(crate) fn leftover(&self) -> Option<Leftover> {
-        if let State::Found(leftover) = self.state { Some(leftover) } else { None }
+    pub(crate) fn leftover(&self) -> Option<LeftoverState> {
+        if let GroupState::Found(leftover) = self.state { Some(leftover) } else { None }
     }
 
     /// Returns whether this node is entitled to the group's service addresses.
     pub(crate) fn has_addresses(&self) -> bool {
-        matches!(self.state, State::Held(_) | State::Stopping { in_order: true, .. })
+        matches!(self.state, GroupState::Held(_) | GroupState::Stopping { in_order: true, .. })
     }
 
     pub(crate) fn is_ordered_here(&self) -> bool {
-        self.order == Some(Order::Here)
+        self.order == Some(MoveOrder::Here)
     }
 
     pub(crate) fn ordered_to(&self) -> Option<&NodeName> {
-        if let Some(Order::To(node)) = &self.order { Some(node) } else { None }
+        if let Some(MoveOrder::To(node)) = &self.order { Some(node) } else { None }
     }
 
     /// Returns the sequence number of the first heartbeat that announced the current `Want` claim.
-    pub(crate) fn wished_at(&self) -> Option<Sequence> {
-        if let State::Want { said, .. } = self.state { said } else { None }
+    pub(crate) fn want_sequence(&self) -> Option<Sequence> {
+        if let GroupState::Want { said, .. } = self.state { said } else { None }
     }
 
     pub(crate) fn claim(&self, fitness: Fitness) -> Claim {
-        let (state, to) = (self.here(), self.state.to().cloned());
+        let (state, to) = (self.claim_state(), self.state.to().cloned());
         Claim { group: self.settings.id, state, epoch: self.epochs.known, fitness, to }
     }
 }

@@ -8,26 +8,26 @@ mod speaker;
 mod word;
 
 use crate::beat::ClaimState;
-use crate::fastdead::EXAMINED;
+use crate::fastdead::HOST_CHECK_TIME;
 use crate::input::Input;
-use crate::job::{Condition, Job, JobId, JobKind, Outcome};
-use crate::message::{Body, Message};
+use crate::job::{GroupCondition, Job, JobId, JobKind, JobOutcome};
+use crate::message::{Message, MessageBody};
 use crate::names::Generation;
 use crate::names::{GroupId, NodeName, Sequence};
 use crate::output::{Assertion, Event, Output};
-use crate::question::{Pulse, Reply};
-use crate::settings::{Failback, Settings};
+use crate::question::{HostCheckResult, NetworkResponse};
+use crate::settings::{ClusterSettings, Failback};
 use crate::time::Moment;
 use crate::timing::Timing;
-use crate::told::Told;
-use said::Said;
+use crate::told::RepeatFilter;
+use said::SentDigests;
 use serde::{Deserialize, Serialize};
-use speaker::Speaker;
+use speaker::GuardedPeer;
 use std::time::Duration;
 
 /// A violated assertion, with a message for the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Broken {
+pub(crate) struct GuardViolation {
     pub(crate) rule: Assertion,
     pub(crate) what: String,
     /// Identifies the subject of the violation, so that repeated reports can be suppressed.
@@ -38,7 +38,7 @@ pub(crate) struct Broken {
 
 /// The state of one group on this node, derived only from jobs and their results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Hold {
+struct GuardedGroup {
     id: GroupId,
     key: String,
     /// This node is the group's home node.
@@ -63,14 +63,14 @@ pub(crate) struct Guard {
     several: bool,
     /// Whether a legacy peer's `local` and `foreign` resource reports can be interpreted. That needs a pair.
     judges_halves: bool,
-    groups: Vec<Hold>,
-    peers: Vec<Speaker>,
-    said: Said,
+    groups: Vec<GuardedGroup>,
+    peers: Vec<GuardedPeer>,
+    said: SentDigests,
     /// The index of the sender, if the current input is a duplicate or outdated message that must have no effect.
     repeated: Option<usize>,
     /// Recently reported violations. Snapshots omit them, so a replay reports them once more.
     #[serde(skip)]
-    told: Told<(Assertion, u64)>,
+    told: RepeatFilter<(Assertion, u64)>,
     /// The time of the last input.
     #[serde(default)]
     noted: Moment,
@@ -78,12 +78,12 @@ pub(crate) struct Guard {
 
 impl Guard {
     /// Creates the guard. `known` has the last message received from each peer before this daemon started.
-    pub(crate) fn new(settings: &Settings, known: &[(NodeName, Generation, Sequence)]) -> Guard {
-        let hold = |g: &crate::settings::GroupSettings| Hold {
+    pub(crate) fn new(settings: &ClusterSettings, known: &[(NodeName, Generation, Sequence)]) -> Guard {
+        let hold = |g: &crate::settings::GroupSettings| GuardedGroup {
             id: g.id,
             key: g.key.clone(),
             at_home: g.home() == Some(&settings.me),
-            once: g.once,
+            once: g.has_data,
             kept: false,
             unstopped: true,
             job: None,
@@ -96,10 +96,10 @@ impl Guard {
             several: !settings.is_pair() && settings.third.is_none(),
             judges_halves: settings.is_pair() && settings.failback != Failback::Legacy,
             groups: settings.groups.iter().map(hold).collect(),
-            peers: others.map(|n| Speaker::new(n.clone(), floor(n).unwrap_or_default())).collect(),
-            said: Said::default(),
+            peers: others.map(|n| GuardedPeer::new(n.clone(), floor(n).unwrap_or_default())).collect(),
+            said: SentDigests::default(),
             repeated: None,
-            told: Told::default(),
+            told: RepeatFilter::default(),
             noted: Moment::default(),
         }
     }
@@ -109,39 +109,40 @@ impl Guard {
         self.repeated = None;
         let passed = now.since(std::mem::replace(&mut self.noted, now));
         match input {
-            Input::Heard { message, .. } => self.hear(message, now),
+            Input::Received { message, .. } => self.record_message(message, now),
             Input::Stalled { for_ms } => {
                 // The clock may stand still while a host is suspended, so discount no more time than it shows as
                 // elapsed.
                 let stall = Duration::from_millis(*for_ms).min(passed);
-                self.peers.iter_mut().for_each(|p| p.excuse(now, stall));
+                self.peers.iter_mut().for_each(|p| p.discount_stall(now, stall));
             }
             Input::Gaps { node, observed } => {
-                let early = self.timing.early_verdict(*observed, 0.0);
+                let early = self.timing.adaptive_timeout(*observed, 0.0);
                 self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.early = early);
             }
             Input::Unreachable { .. } => {
-                let early = Some(self.timing.refused_verdict());
+                let early = Some(self.timing.closed_port_timeout());
                 self.peers.iter_mut().for_each(|p| p.refused = early);
             }
-            Input::Reply(Reply::Examined { node, pulse }) => {
+            Input::Reply(NetworkResponse::HostChecked { node, result: pulse }) => {
                 let lifetime = || self.timing.address_lifetime_s().map(|seconds| Duration::from_secs(seconds.into()));
                 let limit = match pulse {
-                    Pulse::None { witnessed: true } | Pulse::ArpOnly => Some(EXAMINED / 2),
-                    Pulse::None { witnessed: false } => Some(self.timing.unwitnessed_verdict()),
-                    Pulse::Beats => lifetime(),
-                    Pulse::Unknown => None,
+                    HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(HOST_CHECK_TIME / 2),
+                    HostCheckResult::None { witnessed: false } => Some(self.timing.unconfirmed_timeout()),
+                    HostCheckResult::Beats => lifetime(),
+                    HostCheckResult::Unknown => None,
                 };
                 let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
                 for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
                     // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
-                    peer.examined = peer.examined.filter(|_| *pulse != Pulse::Beats).into_iter().chain(limit).min();
+                    peer.examined =
+                        peer.examined.filter(|_| *pulse != HostCheckResult::Beats).into_iter().chain(limit).min();
                 }
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
             Input::HandsUp { found } => {
                 for group in &mut self.groups {
-                    let stopped = found.iter().any(|(id, c)| *id == group.id && *c == Condition::Stopped);
+                    let stopped = found.iter().any(|(id, c)| *id == group.id && *c == GroupCondition::Stopped);
                     (group.job, group.unstopped) = (None, group.unstopped && !stopped);
                 }
             }
@@ -150,22 +151,22 @@ impl Guard {
         }
     }
 
-    fn hear(&mut self, message: &Message, now: Moment) {
+    fn record_message(&mut self, message: &Message, now: Moment) {
         let Some(index) = self.peers.iter().position(|p| p.name == message.from) else { return };
-        let said = self.said.newest_in_this_life();
-        if self.peers[index].hear(message, now, self.timing.deadtime(), said) {
+        let said = self.said.acknowledgeable_range();
+        if self.peers[index].record_message(message, now, self.timing.deadtime(), said) {
             self.repeated = Some(index);
         }
     }
 
-    fn job_ended(&mut self, id: JobId, group: GroupId, outcome: &Outcome) {
+    fn job_ended(&mut self, id: JobId, group: GroupId, outcome: &JobOutcome) {
         let Some(group) = self.groups.iter_mut().find(|g| g.id == group) else { return };
         let Some((_, kind)) = group.job.filter(|(ours, _)| *ours == id) else { return };
         group.job = None;
         match (kind, outcome) {
-            (JobKind::Stop | JobKind::Yield, Outcome::Done) => group.unstopped = false,
-            (JobKind::Start, Outcome::Failed { .. }) => group.kept = false,
-            (JobKind::Start, Outcome::Stuck { .. } | Outcome::Cancelled | Outcome::Found(_)) => {
+            (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => group.unstopped = false,
+            (JobKind::Start, JobOutcome::Failed { .. }) => group.kept = false,
+            (JobKind::Start, JobOutcome::Stuck { .. } | JobOutcome::Cancelled | JobOutcome::Found(_)) => {
                 (group.kept, group.unstopped) = (false, true);
             }
             _ => {}
@@ -176,11 +177,11 @@ impl Guard {
     ///
     /// # Errors
     /// Returns the assertion that the job would violate.
-    pub(crate) fn allow(&mut self, job: &Job, now: Moment) -> Result<(), Broken> {
+    pub(crate) fn allow(&mut self, job: &Job, now: Moment) -> Result<(), GuardViolation> {
         let Some(index) = self.groups.iter().position(|g| g.id == job.group) else { return Ok(()) };
         match job.kind {
             JobKind::Start => {
-                self.judge_start(&self.groups[index], now)?;
+                self.check_start(&self.groups[index], now)?;
                 self.groups[index].kept = true;
             }
             JobKind::Stop | JobKind::Yield => {
@@ -197,27 +198,27 @@ impl Guard {
     ///
     /// # Errors
     /// Returns the assertion that the adoption would violate.
-    pub(crate) fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), Broken> {
+    pub(crate) fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), GuardViolation> {
         let Some(index) = self.groups.iter().position(|g| g.id == group) else { return Ok(()) };
-        self.judge_others(&self.groups[index], now)?;
+        self.check_peers(&self.groups[index], now)?;
         (self.groups[index].kept, self.groups[index].unstopped) = (true, false);
         Ok(())
     }
 
-    fn judge_start(&self, group: &Hold, now: Moment) -> Result<(), Broken> {
+    fn check_start(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
         let (me, key) = (&self.me, &group.key);
         if group.kept {
             return Ok(());
         }
         if group.unstopped {
             let what = format!("{me} tried to start {key} before its own stop of that group had succeeded");
-            return Err(Broken { rule: Assertion::S7, what, about: u64::from(group.id.0), withhold: true });
+            return Err(GuardViolation { rule: Assertion::S7, what, about: u64::from(group.id.0), withhold: true });
         }
-        self.judge_others(group, now)
+        self.check_peers(group, now)
     }
 
-    fn judge_others(&self, group: &Hold, now: Moment) -> Result<(), Broken> {
-        let broken = |rule, what| Err(Broken { rule, what, about: u64::from(group.id.0), withhold: true });
+    fn check_peers(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
+        let broken = |rule, what| Err(GuardViolation { rule, what, about: u64::from(group.id.0), withhold: true });
         let (me, key) = (&self.me, &group.key);
         for peer in &self.peers {
             let examined = if group.once { None } else { peer.examined };
@@ -246,41 +247,41 @@ impl Guard {
     }
 
     /// Checks an output before it leaves the core.
-    pub(crate) fn look(&mut self, output: &Output) -> Option<Broken> {
+    pub(crate) fn check_output(&mut self, output: &Output) -> Option<GuardViolation> {
         match output {
-            Output::Say(message) => {
-                let again = self.said.has_said(message);
+            Output::Send(message) => {
+                let again = self.said.is_retransmission(message);
                 let broken = self.said.check(message);
                 // A retransmitted heartbeat carries old acknowledgements, so do not check them.
-                broken.or_else(|| if again { None } else { self.judge_hears(message) })
+                broken.or_else(|| if again { None } else { self.check_acks(message) })
             }
-            Output::RememberPeer { node, generation, sequence, .. } => {
+            Output::PersistPeer { node, generation, sequence, .. } => {
                 let peer = self.peers.iter_mut().find(|p| p.name == *node)?;
-                let error = peer.is_remembered((*generation, *sequence)).err()?;
+                let error = peer.record_persisted((*generation, *sequence)).err()?;
                 let what = format!("tried to persist a wrong sequence number for {node}: {error}");
-                Some(Broken { rule: Assertion::S12, what, about: 0, withhold: true })
+                Some(GuardViolation { rule: Assertion::S12, what, about: 0, withhold: true })
             }
-            Output::Tell(event) => self.judge_event(event),
+            Output::Report(event) => self.check_event(event),
             _ => None,
         }
     }
 
     /// Checks the acknowledgements in our heartbeat: they must never decrease, nor exceed what was received.
-    fn judge_hears(&mut self, message: &Message) -> Option<Broken> {
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
+    fn check_acks(&mut self, message: &Message) -> Option<GuardViolation> {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
         let mut found = None;
-        for hears in &beat.hears {
+        for hears in &beat.acks {
             let Some(peer) = self.peers.iter_mut().find(|p| p.name == hears.node) else { continue };
-            if let Err(error) = peer.is_named((hears.generation, hears.sequence)) {
+            if let Err(error) = peer.record_ack((hears.generation, hears.sequence)) {
                 let what = format!("acknowledged a wrong sequence number of {}: {error}", hears.node);
-                found = Some(Broken { rule: Assertion::S12, what, about: 1, withhold: false });
+                found = Some(GuardViolation { rule: Assertion::S12, what, about: 1, withhold: false });
             }
         }
         found
     }
 
     /// Checks that a duplicate or outdated message has not changed the state of its sender.
-    fn judge_event(&self, event: &Event) -> Option<Broken> {
+    fn check_event(&self, event: &Event) -> Option<GuardViolation> {
         let peer = &self.peers[self.repeated?];
         let about = match event {
             Event::PeerState { node, .. } | Event::PeerReturned { node } | Event::PeerLeft { node } => Some(node),
@@ -291,12 +292,12 @@ impl Guard {
             return None;
         }
         let what = format!("a duplicate or outdated message from {} caused the event {event:?}", peer.name);
-        Some(Broken { rule: Assertion::S12, what, about: 2, withhold: false })
+        Some(GuardViolation { rule: Assertion::S12, what, about: 2, withhold: false })
     }
 
     /// Returns whether to report a violation. Repeats are rate-limited.
-    pub(crate) fn is_news(&mut self, broken: &Broken, now: Moment) -> bool {
-        self.told.is_news((broken.rule, broken.about), now)
+    pub(crate) fn should_report(&mut self, broken: &GuardViolation, now: Moment) -> bool {
+        self.told.should_report((broken.rule, broken.about), now)
     }
 }
 

@@ -11,13 +11,13 @@ pub(crate) mod operator;
 mod protocol;
 mod standby;
 
-pub(crate) use halves::Halves;
+pub(crate) use halves::ResourceHalves;
 #[cfg(test)]
-use standby::Refusal;
-pub(crate) use standby::{Handover, Step};
+use standby::HandoverRefusal;
+pub(crate) use standby::{HandoverStep, LegacyHandover};
 
-use crate::clock::Clock;
-use crate::message::{Body, Hold};
+use crate::clock::CoreClock;
+use crate::message::{LegacyGroupSet, MessageBody};
 use crate::names::{Generation, GroupId, Sequence};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -25,13 +25,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const LEGACY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many times `starting` is repeated while the peer holds this node's home groups.
-const INTRODUCTIONS: u8 = 3;
+const STARTING_REPEATS: u8 = 3;
 
 /// This node's progress in joining a legacy peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Phase {
+pub(crate) enum JoinPhase {
     /// No resource message has been sent yet.
     #[default]
     Joining,
@@ -44,19 +44,20 @@ pub(crate) enum Phase {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Old {
-    phase: Phase,
+pub(crate) struct LegacyState {
+    phase: JoinPhase,
     /// The groups that the peer reports holding.
-    claimed: Halves,
+    claimed: ResourceHalves,
     /// Whether the peer reports that its resources are stable.
     stable: bool,
     /// Whether the peer is releasing everything to shut down.
     leaving: bool,
-    handover: Handover,
+    handover: LegacyHandover,
     /// The groups that the protocol assigns to this node.
-    right: Halves,
+    #[serde(rename = "right")]
+    assigned: ResourceHalves,
     /// The subset of `right` that the peer handed over.
-    received: Halves,
+    received: ResourceHalves,
     /// Whether this node took the peer's home groups in a failover, so that a failback is due.
     due: bool,
     /// Whether the peer has our home groups because this node could not run them. They are requested back once it can.
@@ -77,7 +78,7 @@ pub(crate) struct Old {
     /// Whether the shutdown has been announced to the peer.
     farewell_said: bool,
     /// The state of each group under `auto_failback legacy`.
-    single: BTreeMap<GroupId, Single>,
+    single: BTreeMap<GroupId, LegacyGroupState>,
     was_gone: bool,
     healing_until: Option<Moment>,
     /// The incarnation of the peer that this state refers to.
@@ -88,7 +89,7 @@ pub(crate) struct Old {
 
 /// The state of one group under `auto_failback legacy`, where groups are requested individually.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Single {
+pub(crate) enum LegacyGroupState {
     /// This node has requested the group and awaits the reply.
     Asked { at: Moment },
     /// This node may run the group.
@@ -97,17 +98,17 @@ pub(crate) enum Single {
     Wanted { we_own: bool },
 }
 
-impl Old {
+impl LegacyState {
     /// The initial state. `right` is what this node already holds, as when the peer was switched from Systole to
     /// Heartbeat.
-    pub(crate) fn joining(right: Halves) -> Old {
-        let phase = if right.is_empty() { Phase::Joining } else { Phase::Stable };
-        Old { phase, right, due: right.theirs, ..Old::default() }
+    pub(crate) fn joining(right: ResourceHalves) -> LegacyState {
+        let phase = if right.is_empty() { JoinPhase::Joining } else { JoinPhase::Stable };
+        LegacyState { phase, assigned: right, due: right.theirs, ..LegacyState::default() }
     }
 
     /// Assigns all groups to this node and cancels any handover, because the peer is dead or has shut down.
-    pub(crate) fn gone(&mut self) {
-        *self = Old { due: true, life: self.life, was_gone: true, ..Old::joining(Halves::ALL) };
+    pub(crate) fn on_peer_gone(&mut self) {
+        *self = LegacyState { due: true, life: self.life, was_gone: true, ..LegacyState::joining(ResourceHalves::ALL) };
     }
 
     /// Records the peer's current incarnation.
@@ -115,15 +116,15 @@ impl Old {
     /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
     /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept
     /// answering ARP probes). `taken` contains the halves that this node took or that are empty.
-    pub(crate) fn lives(&mut self, life: Option<Generation>, heal: Moment, taken: Halves) {
+    pub(crate) fn observe_incarnation(&mut self, life: Option<Generation>, heal: Moment, taken: ResourceHalves) {
         if self.life.is_some() && self.life != life {
-            *self = Old { due: self.due, lent: self.lent, ..Old::joining(self.right) };
+            *self = LegacyState { due: self.due, lent: self.lent, ..LegacyState::joining(self.assigned) };
         } else if self.was_gone && life.is_some() && self.life == life {
             self.healing_until = Some(heal);
             // A peer that never declared us dead releases nothing. Send `starting` to learn what it holds.
-            self.introduce = Some((INTRODUCTIONS, heal));
-            self.right = self.right.and(taken);
-            self.claimed = Halves::ALL.minus(taken);
+            self.introduce = Some((STARTING_REPEATS, heal));
+            self.assigned = self.assigned.and(taken);
+            self.claimed = ResourceHalves::ALL.minus(taken);
         }
         self.was_gone = false;
         self.life = life;
@@ -131,38 +132,43 @@ impl Old {
 
     /// Whether the grace period after a partition is running. Heartbeat then releases everything and restarts by
     /// itself, so its reports are not acted on.
-    pub(crate) fn is_healing(&self, clock: &Clock) -> bool {
+    pub(crate) fn is_healing(&self, clock: &CoreClock) -> bool {
         self.healing_until.is_some_and(|at| !clock.due(at))
     }
 
     /// Whether both nodes are stable, with no handover or shutdown in progress.
     pub(crate) fn is_settled(&self) -> bool {
-        self.phase == Phase::Stable && self.stable && !self.leaving && self.handover == Handover::None
+        self.phase == JoinPhase::Stable && self.stable && !self.leaving && self.handover == LegacyHandover::None
     }
 
     /// Returns true once if the grace period after a partition ends without a restart of the peer, which means that it
     /// never declared us dead.
-    pub(crate) fn had_not_missed_us(&mut self, clock: &Clock) -> bool {
+    pub(crate) fn had_not_missed_us(&mut self, clock: &CoreClock) -> bool {
         self.healing_until.take_if(|at| clock.due(*at)).is_some()
     }
 
     /// Builds the `resource` message. `held` is the set of assigned groups that run here or are about to.
-    pub(crate) fn report(&self, held: Halves, info: Option<&str>) -> Body {
-        let stable = self.phase == Phase::Stable && !self.handover.unsettles() && info != Some("shutdown");
-        Body::Resource { hold: held.in_our_words(), full: true, stable: Some(stable), info: info.map(str::to_owned) }
+    pub(crate) fn report(&self, held: ResourceHalves, info: Option<&str>) -> MessageBody {
+        let stable = self.phase == JoinPhase::Stable && !self.handover.unsettles() && info != Some("shutdown");
+        MessageBody::Resource {
+            hold: held.to_own_view(),
+            full: true,
+            stable: Some(stable),
+            info: info.map(str::to_owned),
+        }
     }
 
     /// Applies the peer's `resource` message. Returns true if the peer has just become stable and expects our report.
-    pub(crate) fn reported(&mut self, at: Sequence, report: &Report, now: Moment) -> bool {
+    pub(crate) fn apply_report(&mut self, at: Sequence, report: &ResourceReport, now: Moment) -> bool {
         if at <= self.newest_report {
             return false;
         }
         self.newest_report = at;
-        let said = Halves::as_they_say(report.hold);
+        let said = ResourceHalves::from_peer_view(report.hold);
         self.claimed = if report.full || said.is_empty() { said } else { self.claimed.or(said) };
         self.leaving |= report.leaving;
-        if matches!(self.phase, Phase::Starting { .. }) {
-            self.phase = Phase::Received { since: now };
+        if matches!(self.phase, JoinPhase::Starting { .. }) {
+            self.phase = JoinPhase::Received { since: now };
         }
         let before = self.stable;
         self.stable = report.stable.unwrap_or(self.stable) && !self.leaving;
@@ -171,33 +177,33 @@ impl Old {
 
     /// The groups that the peer has taken although this node holds them. Such a peer considers us dead and will not
     /// release them, and clients follow the node that announced the addresses last.
-    pub(crate) fn taken_from_us(&self, clock: &Clock) -> Halves {
-        let under_way = !matches!(self.handover, Handover::None | Handover::Offered { .. });
-        if !under_way && !self.is_healing(clock) { self.claimed.and(self.right) } else { Halves::NONE }
+    pub(crate) fn taken_from_us(&self, clock: &CoreClock) -> ResourceHalves {
+        let under_way = !matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. });
+        if !under_way && !self.is_healing(clock) { self.claimed.and(self.assigned) } else { ResourceHalves::NONE }
     }
 
     /// Finishes joining, and takes our home groups unless the peer claims them.
-    pub(crate) fn settle_down(&mut self, now: Moment) {
-        self.phase = Phase::Stable;
+    pub(crate) fn finish_joining(&mut self, now: Moment) {
+        self.phase = JoinPhase::Stable;
         if self.claimed.ours {
-            self.introduce = Some((INTRODUCTIONS, now + PATIENCE));
+            self.introduce = Some((STARTING_REPEATS, now + LEGACY_TIMEOUT));
         } else {
-            self.right.ours = true;
+            self.assigned.ours = true;
         }
     }
 
     /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
-    pub(crate) fn introduces_itself(&mut self, clock: &Clock) -> bool {
+    pub(crate) fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
         let Some((left, at)) = self.introduce else { return false };
         let known = self.leaving || self.stable && !self.claimed.ours;
-        if known || self.handover != Handover::None || left == 0 {
+        if known || self.handover != LegacyHandover::None || left == 0 {
             self.introduce = None;
             return false;
         }
         if !clock.due(at) {
             return false;
         }
-        self.introduce = Some((left - 1, clock.now + PATIENCE));
+        self.introduce = Some((left - 1, clock.now + LEGACY_TIMEOUT));
         self.stable = false;
         true
     }
@@ -205,8 +211,8 @@ impl Old {
 
 /// The relevant fields of a `resource` message.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Report {
-    pub(crate) hold: Hold,
+pub(crate) struct ResourceReport {
+    pub(crate) hold: LegacyGroupSet,
     pub(crate) full: bool,
     pub(crate) stable: Option<bool>,
     /// Whether the message has `info=shutdown`.

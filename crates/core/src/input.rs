@@ -1,25 +1,26 @@
 //! The inputs of the core, including operator requests and their responses.
 
-use crate::beat::Pause;
-use crate::fastdead::Observed;
-use crate::job::{Condition, JobId, Outcome};
+use crate::beat::MaintenanceRecord;
+use crate::fastdead::ObservedGaps;
+use crate::job::{GroupCondition, JobId, JobOutcome};
 use crate::message::Message;
 use crate::names::{GroupId, LinkName, NodeName};
-use crate::outside::{Lead, Power};
-use crate::question::Reply;
-use crate::right::{Record, Sight};
-use crate::status::Status;
-use crate::vote::Agreed;
+use crate::outside::{LeaderState, PowerSignal};
+use crate::question::NetworkResponse;
+use crate::right::{GrantRecord, ReplicaObservation};
+use crate::status::ClusterStatus;
+use crate::vote::QuorumRecord;
 use serde::{Deserialize, Serialize};
 
 /// One input of the core. Serialises to one JSON line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Input {
     /// A message has arrived. The caller must have authenticated it.
-    Heard { link: LinkName, message: Message },
+    #[serde(rename = "Heard")]
+    Received { link: LinkName, message: Message },
     /// A frame that bears a peer's name, or comes from its known address (`placed`), was rejected. Its content is
     /// ignored, but it suggests that the peer is up.
-    Refused { link: LinkName, node: NodeName, why: Refusal, placed: bool },
+    Refused { link: LinkName, node: NodeName, why: RejectReason, placed: bool },
     /// The peer's host reports the heartbeat port as closed, so no daemon runs there. Reported only if all network
     /// links are unicast, because other kinds get no such error.
     Unreachable { link: LinkName },
@@ -29,28 +30,32 @@ pub enum Input {
     CarrierChanged { interface: String, carrier: bool },
     /// The peer's power state, read from the control lines of a serial link. Reported when the link opens, and on each
     /// change.
-    Power { link: LinkName, power: Power },
+    Power { link: LinkName, power: PowerSignal },
     /// The interfaces for a group's service addresses have changed. Until the first such input, the settings apply.
-    Placed { group: GroupId, place: Place },
+    Placed { group: GroupId, place: AddressPlacement },
     /// The result of a group's leader check has changed. `said` is the response, for messages.
-    Followed { group: GroupId, lead: Lead, said: String },
+    #[serde(rename = "Followed")]
+    LeaderChecked { group: GroupId, lead: LeaderState, said: String },
     /// A ping node, or a member of a `ping_group`, has answered.
     Pinged { node: NodeName },
     /// The hands process has started and has inspected every group.
-    HandsUp { found: Vec<(GroupId, Condition)> },
+    HandsUp { found: Vec<(GroupId, GroupCondition)> },
     /// The hands process has exited; the heart process restarts it.
     HandsDown,
     /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including this incarnation's
     /// reports.
-    Gaps { node: NodeName, observed: Observed },
+    Gaps { node: NodeName, observed: ObservedGaps },
     /// The maintenance record that the previous daemon persisted.
-    Paused { pause: Pause },
+    #[serde(rename = "Paused")]
+    MaintenanceLoaded { pause: MaintenanceRecord },
     /// The quorum rule from [`Output::RememberRule`](crate::Output::RememberRule) has been persisted.
-    RuleWritten { agreed: Agreed },
+    RuleWritten { agreed: QuorumRecord },
     /// The write grants from [`Output::RememberRights`](crate::Output::RememberRights) have been persisted.
-    RightsWritten { records: Vec<(GroupId, Record)> },
+    #[serde(rename = "RightsWritten")]
+    GrantsWritten { records: Vec<(GroupId, GrantRecord)> },
     /// The observed state of a group's replica has changed.
-    Sighted { group: GroupId, sight: Sight },
+    #[serde(rename = "Sighted")]
+    ReplicaObserved { group: GroupId, sight: ReplicaObservation },
     /// A resource has failed; `why` names it. The hands process stops monitoring the group until it is started again.
     ///
     /// On a standby, this means that a warm service has failed, or that a stray resource keeps reappearing.
@@ -60,24 +65,26 @@ pub enum Input {
     /// The resources of a group that failed to stop have exited by themselves.
     EndedAfterAll { group: GroupId },
     /// The hands process has finished a job.
-    JobDone { id: JobId, group: GroupId, outcome: Outcome },
+    JobDone { id: JobId, group: GroupId, outcome: JobOutcome },
     /// A request has arrived from a command or a signal.
-    Asked { id: AskId, ask: Ask },
+    #[serde(rename = "Asked")]
+    Requested { id: RequestId, ask: ClusterRequest },
     /// This process did not run for `for_ms`. The queued inputs follow, and no group is taken until the next `Tick`.
     Stalled { for_ms: u64 },
     /// The service addresses expired during a stall, so a peer may have taken over. Follows `Stalled`.
-    Lapsed,
+    #[serde(rename = "Lapsed")]
+    AddressesExpired,
     /// The time of the last `SleepUntil` has come. Extra ticks are harmless.
     Tick,
     /// The result of a probe or request to another host. Serialised under the name of the inner variant.
     #[serde(untagged)]
-    Reply(Reply),
+    Reply(NetworkResponse),
 }
 
 /// The reason why a peer's frames are rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Refusal {
+pub enum RejectReason {
     /// Authentication failed: the digest does not match, or the key number is unknown.
     Key,
     /// The frame is authentic but cannot be parsed, so the peer runs an incompatible version.
@@ -86,7 +93,7 @@ pub enum Refusal {
 
 /// The interfaces for a group's service addresses. Interfaces can appear, vanish or be renamed while the daemon runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct AddressPlacement {
     /// The name and the carrier state of each interface.
     pub interfaces: Vec<(String, bool)>,
     /// A message that explains why an address matches no interface.
@@ -96,18 +103,18 @@ pub struct Place {
 /// Identifies a request. The caller chooses the number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct AskId(pub u64);
+pub struct RequestId(pub u64);
 
 /// A request to the core, usually from an operator's command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Ask {
+pub enum ClusterRequest {
     /// Report the status of the cluster.
     Status,
     /// Move these groups to a peer (`hb_standby`).
-    Standby { which: Which },
+    Standby { which: GroupSelection },
     /// Move these groups to this node (`hb_takeover`).
-    Takeover { which: Which },
+    Takeover { which: GroupSelection },
     /// Take all groups without waiting for initdead or for an unreachable witness. The operator asserts that the peer
     /// is powered off.
     TakeoverNow,
@@ -141,7 +148,7 @@ pub enum Ask {
 /// The group selector of `hb_standby` and `hb_takeover`, relative to the node that gets the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Which {
+pub enum GroupSelection {
     All,
     /// Groups whose home is this node.
     Local,
@@ -151,11 +158,11 @@ pub enum Which {
     Failback,
 }
 
-/// The response to an [`Ask`]. It is sent when the work is complete, not when the request is accepted.
+/// The response to an [`ClusterRequest`]. It is sent when the work is complete, not when the request is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Answer {
-    Status(Box<Status>),
+pub enum ClusterResponse {
+    Status(Box<ClusterStatus>),
     /// The request succeeded. `said` is a message for the operator.
     Done {
         said: String,

@@ -45,11 +45,11 @@ pub enum JobKind {
 
 /// The result of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum JobOutcome {
     /// The job succeeded.
     Done,
     /// The result of an `Inspect` job.
-    Found(Condition),
+    Found(GroupCondition),
     /// A `Start` or `Warm` job failed, and everything that it started was stopped again.
     Failed { why: String },
     /// A stop failed or hung, so resources may still be running.
@@ -61,7 +61,7 @@ pub enum Outcome {
 /// The result of inspecting a group on this node. Warm services do not count, because they run on every node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Condition {
+pub enum GroupCondition {
     /// Every resource with a status check is stopped.
     Stopped,
     /// Only some resources are running.
@@ -78,7 +78,7 @@ pub enum Condition {
 /// The state of a group's warm services on a standby.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Warmth {
+pub enum WarmState {
     /// The services may be running: they were not checked, or their last job was cancelled.
     #[default]
     Unknown,

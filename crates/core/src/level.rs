@@ -5,7 +5,7 @@ mod ceiling;
 mod tests;
 
 use crate::names::{LinkName, NodeName};
-use crate::peer::is_line;
+use crate::peer::is_serial;
 use crate::timing::{EXPIRED_WITHIN, Timing};
 use std::time::Duration;
 
@@ -45,12 +45,12 @@ pub struct GroupSafeguards {
     pub probed: bool,
     /// Systole controls a replica in this group, so starting it needs a write grant.
     pub needs_grant: bool,
-    pub storage: Storage,
+    pub storage: StorageKind,
 }
 
 /// The kind of storage that holds a group's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Storage {
+pub enum StorageKind {
     /// No resource of the group is known to have data.
     None,
     /// A database with separate data on each node.
@@ -69,7 +69,7 @@ pub enum Storage {
 
 /// The known faults of the safeguards. The default is that all of them work.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Evidence {
+pub struct SafeguardEvidence {
     /// Links on which no heartbeats pass.
     pub failed_links: Vec<LinkName>,
     /// The kernel refused the lifetime of an address.
@@ -84,16 +84,16 @@ pub struct Evidence {
 
 /// A protection level with its reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Level {
-    pub limit: Limit,
+pub struct ProtectionLevel {
+    pub limit: LevelLimit,
     /// The change that would raise level 0, if there is one. Always `None` for higher levels.
-    pub raise: Option<Raise>,
+    pub raise: Option<LevelUpgrade>,
 }
 
 /// The reason why a level is not higher. `group` is the display name of the first group concerned, `node` its home
 /// node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Limit {
+pub enum LevelLimit {
     /// Losing the only link looks like the death of the peer.
     SingleLink { group: String, link: LinkName },
     /// The address outlives a killed daemon, and only ARP probes on that link prevent a failover.
@@ -111,7 +111,7 @@ pub enum Limit {
     /// The fence of a shared disk has not passed its test, or does not answer.
     FenceUntested,
     /// The group can lose committed writes, or have two writers.
-    UnsafeData { group: String, storage: Storage },
+    UnsafeData { group: String, storage: StorageKind },
     /// A replica is out of sync, or its script reports a problem.
     ReplicaNotReady,
     /// No group has data to protect.
@@ -122,7 +122,7 @@ pub enum Limit {
 
 /// The smallest change to ha.cf that raises a level.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Raise {
+pub struct LevelUpgrade {
     /// A network to add.
     pub link: Option<LinkName>,
     /// Whether to add `#@ expire on`.
@@ -131,20 +131,22 @@ pub struct Raise {
     pub level: u8,
 }
 
-impl Limit {
+impl LevelLimit {
     /// The level, 0 to 4, that is left with this limit.
     pub fn level(&self) -> u8 {
         match self {
-            Limit::SingleLink { .. } | Limit::NoExpiry { .. } | Limit::OutlivesDaemon { link: Some(_), .. } => 0,
-            Limit::OutlivesDaemon { link: None, .. } | Limit::NoProbe { .. } => 1,
-            Limit::NoWitness | Limit::NodeCount | Limit::QuorumInactive | Limit::FenceUntested => 2,
-            Limit::UnsafeData { .. } | Limit::ReplicaNotReady | Limit::NoData => 3,
-            Limit::None => 4,
+            LevelLimit::SingleLink { .. }
+            | LevelLimit::NoExpiry { .. }
+            | LevelLimit::OutlivesDaemon { link: Some(_), .. } => 0,
+            LevelLimit::OutlivesDaemon { link: None, .. } | LevelLimit::NoProbe { .. } => 1,
+            LevelLimit::NoWitness | LevelLimit::NodeCount | LevelLimit::QuorumInactive | LevelLimit::FenceUntested => 2,
+            LevelLimit::UnsafeData { .. } | LevelLimit::ReplicaNotReady | LevelLimit::NoData => 3,
+            LevelLimit::None => 4,
         }
     }
 }
 
-impl Level {
+impl ProtectionLevel {
     /// Returns the level as a number from 0 to 4.
     pub fn number(&self) -> u8 {
         self.limit.level()
@@ -152,37 +154,37 @@ impl Level {
 }
 
 impl Safeguards {
-    fn has_quorum(&self, evidence: &Evidence) -> bool {
+    fn has_quorum(&self, evidence: &SafeguardEvidence) -> bool {
         self.quorum && !evidence.quorum_inactive
     }
 
     /// Returns whether tested fence devices count towards the level. They do only if a group has a shared disk.
     pub fn relies_on_fences(&self) -> bool {
         let is_shared =
-            |group: &GroupSafeguards| matches!(group.storage, Storage::SharedDisk | Storage::UnsafeSharedDisk);
+            |group: &GroupSafeguards| matches!(group.storage, StorageKind::SharedDisk | StorageKind::UnsafeSharedDisk);
         self.fences && self.groups.iter().any(is_shared)
     }
 
-    fn has_fence(&self, evidence: &Evidence) -> bool {
+    fn has_fence(&self, evidence: &SafeguardEvidence) -> bool {
         self.relies_on_fences() && !evidence.fence_untested
     }
 }
 
 /// The protection level. `None` if no link works: the nodes are partitioned already.
-pub fn level(safeguards: &Safeguards, evidence: &Evidence) -> Option<Level> {
+pub fn level(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> Option<ProtectionLevel> {
     let working = || safeguards.links.iter().filter(|link| !evidence.failed_links.contains(link));
     let mut links: Vec<&LinkName> = working().filter(|link| !safeguards.slow_links.contains(link)).collect();
     if links.is_empty() {
         links.push(working().next()?);
     }
-    let case = Case { safeguards, evidence, links, expire: safeguards.expire };
+    let case = LevelCase { safeguards, evidence, links, expire: safeguards.expire };
     let limit = case.limit();
-    Some(Level { raise: (limit.level() == 0).then(|| case.raise()).flatten(), limit })
+    Some(ProtectionLevel { raise: (limit.level() == 0).then(|| case.raise()).flatten(), limit })
 }
 
 /// Suggests a name for an additional interface: the last interface's name with the next free number.
 pub fn spare_link(links: &[LinkName]) -> LinkName {
-    let last = links.iter().rfind(|link| !is_line(link)).map_or("", |link| &*link.0);
+    let last = links.iter().rfind(|link| !is_serial(link)).map_or("", |link| &*link.0);
     let stem = last.trim_end_matches(|c: char| c.is_ascii_digit());
     let number = last.get(stem.len()..).and_then(|number| number.parse::<u32>().ok());
     let (stem, next) = number.map_or(("eth", 0), |number| (stem, u64::from(number) + 1));
@@ -190,19 +192,19 @@ pub fn spare_link(links: &[LinkName]) -> LinkName {
     names.find(|name| !links.contains(name)).unwrap_or_else(|| LinkName::from(String::new()))
 }
 
-/// A configuration with the two settings that a [`Raise`] changes.
+/// A configuration with the two settings that a [`LevelUpgrade`] changes.
 #[derive(Clone)]
-struct Case<'a> {
+struct LevelCase<'a> {
     safeguards: &'a Safeguards,
-    evidence: &'a Evidence,
+    evidence: &'a SafeguardEvidence,
     links: Vec<&'a LinkName>,
     expire: bool,
 }
 
-impl Case<'_> {
-    fn limit(&self) -> Limit {
+impl LevelCase<'_> {
+    fn limit(&self) -> LevelLimit {
         let exposed = self.safeguards.groups.iter().filter(|group| self.fails_over_on_silence(group));
-        let worst = exposed.filter_map(|group| self.split_brain(group)).min_by_key(Limit::level);
+        let worst = exposed.filter_map(|group| self.split_brain(group)).min_by_key(LevelLimit::level);
         worst.unwrap_or_else(|| ceiling(self.safeguards, self.evidence))
     }
 
@@ -211,31 +213,31 @@ impl Case<'_> {
         let (quorum, fence) = (self.safeguards.has_quorum(self.evidence), self.safeguards.has_fence(self.evidence));
         // A write grant from the quorum replaces fencing. Without a quorum, a safe replica waits for fencing or an
         // operator.
-        let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != Storage::Replica);
+        let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != StorageKind::Replica);
         unfenced && group.nodes.len() > 1 && (quorum || self.safeguards.nodes == 2)
     }
 
     /// Returns the most common single fault that makes two nodes run the group.
-    fn split_brain(&self, group: &GroupSafeguards) -> Option<Limit> {
+    fn split_brain(&self, group: &GroupSafeguards) -> Option<LevelLimit> {
         let label = group.label.clone();
         let node = group.nodes.first()?.clone();
         let quorum = self.safeguards.has_quorum(self.evidence);
         let carries = |link: &LinkName| group.interfaces.contains(link);
         let probed = group.probed && !self.evidence.failed_links.iter().any(carries);
-        let mut networks = self.links.iter().copied().filter(|link| !is_line(link)).cloned();
+        let mut networks = self.links.iter().copied().filter(|link| !is_serial(link)).cloned();
         let lifetime = self.lifetime();
         if let [link] = self.links[..]
             && !quorum
             && (!probed || carries(link))
         {
-            Some(Limit::SingleLink { group: label, link: link.clone() })
+            Some(LevelLimit::SingleLink { group: label, link: link.clone() })
         } else if probed {
             let link = networks.find(carries).filter(|_| lifetime.is_none())?;
-            Some(Limit::NoExpiry { group: label, node, link })
+            Some(LevelLimit::NoExpiry { group: label, node, link })
         } else if lifetime.is_none_or(|time| time + EXPIRED_WITHIN > self.safeguards.timing.deadtime() + OVERLAP_MAX) {
-            Some(Limit::OutlivesDaemon { group: label, node, link: networks.next() })
+            Some(LevelLimit::OutlivesDaemon { group: label, node, link: networks.next() })
         } else {
-            (!quorum).then_some(Limit::NoProbe { group: label, node })
+            (!quorum).then_some(LevelLimit::NoProbe { group: label, node })
         }
     }
 
@@ -244,14 +246,14 @@ impl Case<'_> {
         (self.expire && !self.evidence.expiry_failed).then_some(Duration::from_secs(seconds.into()))
     }
 
-    fn raise(&self) -> Option<Raise> {
+    fn raise(&self) -> Option<LevelUpgrade> {
         let spare = spare_link(&self.safeguards.links);
         let changes = [(false, true), (true, false), (true, true)];
         changes.into_iter().filter(|(_, expire)| !(*expire && self.expire)).find_map(|(link, expire)| {
-            let mut better = Case { expire: self.expire || expire, ..self.clone() };
+            let mut better = LevelCase { expire: self.expire || expire, ..self.clone() };
             better.links.extend(link.then_some(&spare));
             let level = better.limit().level();
-            (level > 0).then(|| Raise { link: link.then(|| spare.clone()), expire, level })
+            (level > 0).then(|| LevelUpgrade { link: link.then(|| spare.clone()), expire, level })
         })
     }
 }

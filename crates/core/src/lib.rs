@@ -43,24 +43,29 @@ mod told;
 mod voices;
 pub mod vote;
 
-pub use beat::{Beat, Claim, ClaimState, Fitness, Hears, Outlook, Pause, Seen, Waits};
+pub use beat::{
+    Beat, Claim, ClaimState, Fitness, MaintenanceRecord, NeighbourReport, NeighbourResult, PeerAck, RestartWait,
+};
 pub use cause::{GroupCause, StartCause, StopCause};
 pub use cluster::Cluster;
-pub use decision::{Decision, Silent};
-pub use fastdead::{FastDead, Observed};
-pub use input::{Answer, Ask, AskId, Input, Place, Refusal, Which};
-pub use job::{Condition, Job, JobId, JobKind, Outcome, Warmth};
-pub use message::{Body, Message, NodeState};
+pub use decision::{GroupDecision, SilenceTimeline};
+pub use fastdead::{FastDead, ObservedGaps};
+pub use input::{AddressPlacement, ClusterRequest, ClusterResponse, GroupSelection, Input, RejectReason, RequestId};
+pub use job::{GroupCondition, Job, JobId, JobKind, JobOutcome, WarmState};
+pub use message::{Message, MessageBody, NodeState};
 pub use names::{Generation, GroupId, LinkName, NameError, NodeName, Sequence, Uuid};
-pub use node::Identity;
+pub use node::NodeIdentity;
 pub use output::{Assertion, Event, Output};
-pub use outside::{Lead, Power};
-pub use pulse::{Echo, Protocol, Pulser};
+pub use outside::{LeaderState, PowerSignal};
+pub use pulse::{HostProbeChange, HostProbeProtocol, HostProbeSchedule};
+pub use question::{
+    ArpProbeMode, ArpProbeResult, EntryOrigin, ExternalHost, HostCheckResult, NetworkRequest, NetworkResponse,
+    NewStoreEntry,
+};
 pub use question::{ArpTest, ChallengeResult, ChallengeStep, StoreFault};
-pub use question::{Creation, Made, Outsider, Probing, Pulse, Question, Reply, Wire};
-pub use settings::{Failback, FormerReading, GroupSettings, Retries, Settings};
-pub use status::{Apart, Elsewhere, FollowStatus, Named, Status, WarmStatus};
+pub use settings::{ClusterSettings, Failback, FormerReading, GroupSettings, RetryLimit};
+pub use status::{ClusterStatus, FollowStatus, LinkPartition, PeerProblem, UnknownLocation, WarmStatus};
 pub use time::Moment;
 pub use timing::{Timing, TimingError};
-pub use voices::witness::Witness;
-pub use vote::{Agreed, Newest, Rule, Third, ThirdVoice, Vote};
+pub use voices::witness::WitnessVoter;
+pub use vote::{QuorumRecord, QuorumRule, QuorumSettings, StoreHead, ThirdVoter, Vote};

@@ -22,12 +22,12 @@ pub struct Message {
     /// The sequence number within that generation (`seq`). Absent in types that begin with `NS_`.
     pub sequence: Option<Sequence>,
     /// The type and payload of the message.
-    pub body: Body,
+    pub body: MessageBody,
 }
 
 /// The type (`t`) and payload of a message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Body {
+pub enum MessageBody {
     /// `status`: a heartbeat.
     Status {
         /// `st`: the sender's state.
@@ -52,11 +52,11 @@ pub enum Body {
     /// `starting`: the sender has joined, and requests a resource report.
     Starting,
     /// `resource`: reports whether the sender runs its local groups, the foreign groups, or both.
-    Resource { hold: Hold, full: bool, stable: Option<bool>, info: Option<String> },
+    Resource { hold: LegacyGroupSet, full: bool, stable: Option<bool>, info: Option<String> },
     /// `ask_resources`: one phase of legacy Heartbeat's three-phase switchover.
-    AskResources { hold: Hold, info: String },
+    AskResources { hold: LegacyGroupSet, info: String },
     /// `hb_takeover`: asks the peer to hand over groups.
-    Takeover { hold: Hold },
+    Takeover { hold: LegacyGroupSet },
     /// `ip-request`: asks the peer to release one group (`auto_failback legacy`).
     IpRequest { key: String },
     /// `ip-request-resp`: the response to `ip-request`.
@@ -117,21 +117,21 @@ impl NodeState {
 /// others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Hold {
+pub enum LegacyGroupSet {
     None,
     Local,
     Foreign,
     All,
 }
 
-impl Hold {
+impl LegacyGroupSet {
     /// Returns the name used in the legacy protocol.
     pub fn as_str(self) -> &'static str {
         match self {
-            Hold::None => "none",
-            Hold::Local => "local",
-            Hold::Foreign => "foreign",
-            Hold::All => "all",
+            LegacyGroupSet::None => "none",
+            LegacyGroupSet::Local => "local",
+            LegacyGroupSet::Foreign => "foreign",
+            LegacyGroupSet::All => "all",
         }
     }
 }

@@ -9,18 +9,18 @@ mod track;
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::group::State;
+use crate::group::GroupState;
 use crate::message::Message;
 use crate::names::{Generation, GroupId, NodeName};
 use crate::output::Event;
-use crate::peer::{Peer, Presence};
-use crate::question::{Known, Wire};
-use crate::status::{KeyUse, Partition, Period, Status, Wait};
+use crate::peer::{Peer, PeerPresence};
+use crate::question::{ArpProbeProgress, ArpProbeResult};
+use crate::status::{ClusterStatus, KeyUse, PartitionStatus, StartDelay, UptimePeriod};
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use track::{End, Track};
+use track::{RunEnd, UptimeTracker};
 
 /// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups are sent in
 /// rotation.
@@ -32,19 +32,19 @@ const ROUND: Duration = Duration::from_secs(10);
 
 /// Extra data that some heartbeats carry for the peer's observer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Remarks {
+pub struct ObserverRemarks {
     /// The sender's software version.
     pub version: String,
     pub keys: Option<KeyUse>,
     /// The uptime of the groups that the sender runs, and the downtime of those that are down.
-    pub periods: Vec<(GroupId, Period)>,
+    pub periods: Vec<(GroupId, UptimePeriod)>,
 }
 
 /// A snapshot of all uptime periods, saved for the next daemon on this host. A reboot invalidates it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Periods {
+pub struct SavedPeriods {
     at: Moment,
-    groups: Vec<(GroupId, Period)>,
+    groups: Vec<(GroupId, UptimePeriod)>,
 }
 
 /// Follows a cluster, and adds uptimes, peer versions and safeguard checks to its status.
@@ -53,24 +53,24 @@ pub struct Observer {
     version: String,
     keys: Option<KeyUse>,
     /// One uptime tracker per group, in the order of the cluster's groups.
-    tracks: Vec<Track>,
+    tracks: Vec<UptimeTracker>,
     /// Each peer's version and keys. Valid for one incarnation only, as the peer may be downgraded.
-    told: BTreeMap<NodeName, Told>,
+    told: BTreeMap<NodeName, PeerInfo>,
     /// The generation of each peer that has acknowledged our heartbeats.
     listeners: Vec<Option<Generation>>,
     /// The number of upcoming heartbeats that must carry remarks. `turn` selects their groups.
     owed: usize,
     turn: usize,
     next_round: Moment,
-    quorum: quorum::Notifier,
+    quorum: quorum::SafeguardNotifier,
     /// One notifier per replicated group, with the group's index.
-    replicas: Vec<(usize, quorum::Notifier)>,
+    replicas: Vec<(usize, quorum::SafeguardNotifier)>,
 }
 
 /// The version and keys that one incarnation of a peer has reported.
 #[derive(Debug)]
-struct Told {
-    life: Option<Generation>,
+struct PeerInfo {
+    generation: Option<Generation>,
     version: String,
     keys: Option<KeyUse>,
 }
@@ -81,16 +81,16 @@ impl Observer {
         Observer {
             version: version.to_owned(),
             keys: None,
-            tracks: vec![Track::default(); cluster.groups.len()],
+            tracks: vec![UptimeTracker::default(); cluster.groups.len()],
             told: BTreeMap::new(),
             listeners: Vec::new(),
             owed: 0,
             turn: 0,
             next_round: cluster.clock.now,
-            quorum: quorum::Notifier::default(),
+            quorum: quorum::SafeguardNotifier::default(),
             replicas: (0..cluster.groups.len())
-                .filter(|index| cluster.groups[*index].copy.is_some())
-                .map(|index| (index, quorum::Notifier::default()))
+                .filter(|index| cluster.groups[*index].replica.is_some())
+                .map(|index| (index, quorum::SafeguardNotifier::default()))
                 .collect(),
         }
     }
@@ -101,7 +101,8 @@ impl Observer {
         for (index, track) in self.tracks.iter_mut().enumerate() {
             kept |= follow(track, cluster, index);
         }
-        let listeners = || cluster.peers.values().map(|peer| peer.life.generation.filter(|_| peer.life.proof.given));
+        let listeners =
+            || cluster.peers.values().map(|peer| peer.incarnation.generation.filter(|_| peer.incarnation.proof.given));
         if kept || !listeners().eq(self.listeners.iter().copied()) {
             self.listeners = listeners().collect();
             self.owed = REPEATS * self.beats_of_a_round();
@@ -120,7 +121,7 @@ impl Observer {
     }
 
     /// Returns the remarks to attach to the outgoing heartbeat, if any are due.
-    pub fn remarks(&mut self, cluster: &Cluster) -> Option<Remarks> {
+    pub fn remarks(&mut self, cluster: &Cluster) -> Option<ObserverRemarks> {
         if self.owed == 0 && self.next_round <= cluster.clock.now {
             self.owed = self.beats_of_a_round();
         }
@@ -128,37 +129,41 @@ impl Observer {
         self.next_round = cluster.clock.now + ROUND;
         self.turn = (self.turn + 1) % self.beats_of_a_round();
         let periods = self.first_hand(cluster).skip(self.turn * PERIODS_MAX).take(PERIODS_MAX).collect();
-        Some(Remarks { version: self.version.clone(), keys: self.keys, periods })
+        Some(ObserverRemarks { version: self.version.clone(), keys: self.keys, periods })
     }
 
     /// Returns all periods except those of groups that run on a peer, which has better data for them.
-    fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, Period)> {
+    fn first_hand(&self, cluster: &Cluster) -> impl Iterator<Item = (GroupId, UptimePeriod)> {
         let all = cluster.groups.iter().zip(&self.tracks);
         let all = all.filter_map(|(group, track)| Some((group.settings.id, track.period(cluster.clock.now)?)));
         all.filter(|(_, period)| period.on.as_ref().is_none_or(|on| *on == cluster.settings.me))
     }
 
     /// Processes the remarks of a received heartbeat, if the cluster has accepted that heartbeat.
-    pub fn hear(&mut self, cluster: &Cluster, beat: &Message, remarks: Remarks) {
+    pub fn receive(&mut self, cluster: &Cluster, beat: &Message, remarks: ObserverRemarks) {
         let believed = |peer: &Peer| {
-            peer.is_alive() && peer.life.generation == beat.generation && Some(peer.life.beat_number) == beat.sequence
+            peer.is_alive()
+                && peer.incarnation.generation == beat.generation
+                && Some(peer.incarnation.beat_number) == beat.sequence
         };
         if !cluster.peers.get(&beat.from).is_some_and(believed) {
             return;
         }
-        self.told
-            .insert(beat.from.clone(), Told { life: beat.generation, version: remarks.version, keys: remarks.keys });
+        self.told.insert(
+            beat.from.clone(),
+            PeerInfo { generation: beat.generation, version: remarks.version, keys: remarks.keys },
+        );
         for (group, period) in remarks.periods {
             if let Some(index) = cluster.index_of(group) {
-                self.tracks[index].hear(period, cluster.clock.now);
+                self.tracks[index].merge(period, cluster.clock.now);
             }
         }
     }
 
     /// Returns the periods to save for the next daemon, if they have changed since the last call.
-    pub fn changed(&mut self, cluster: &Cluster) -> Option<Periods> {
+    pub fn changed(&mut self, cluster: &Cluster) -> Option<SavedPeriods> {
         let changed = self.tracks.iter_mut().fold(false, |any, track| any | track.take_change());
-        changed.then(|| Periods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
+        changed.then(|| SavedPeriods { at: cluster.clock.now, groups: self.first_hand(cluster).collect() })
     }
 
     /// Returns an event if the quorum has failed or recovered. Cheap enough to call after every input.
@@ -175,23 +180,23 @@ impl Observer {
     }
 
     /// Restores the periods that the previous daemon saved. Has no effect on groups that were already inspected.
-    pub fn recall(&mut self, cluster: &Cluster, Periods { at, groups }: Periods) {
-        if at > cluster.life.started {
+    pub fn restore(&mut self, cluster: &Cluster, SavedPeriods { at, groups }: SavedPeriods) {
+        if at > cluster.incarnation.started {
             return;
         }
         for (group, period) in groups {
-            let unlooked = |index: &usize| matches!(cluster.groups[*index].state, State::Unlooked);
+            let unlooked = |index: &usize| matches!(cluster.groups[*index].state, GroupState::Uninspected);
             if let Some(index) = cluster.index_of(group).filter(unlooked) {
-                self.tracks[index].recall(period, at);
+                self.tracks[index].restore(period, at);
             }
         }
     }
 
     /// Adds the observer's data to a status that the cluster has just produced.
-    pub fn complete(&self, cluster: &Cluster, status: &mut Status) {
+    pub fn complete(&self, cluster: &Cluster, status: &mut ClusterStatus) {
         for (index, (group, track)) in status.groups.iter_mut().zip(&self.tracks).enumerate() {
             group.starting.extend(track.on_trial().cloned());
-            let fits = |period: &Period| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
+            let fits = |period: &UptimePeriod| period.on.as_ref().is_none_or(|on| group.owners.contains(on));
             group.period = track.period(cluster.clock.now).filter(fits);
             group.waits = if group.owners.is_empty() { wait(cluster, index) } else { None };
             group.partition = quorum::partition(cluster, index, group.owners.is_empty());
@@ -201,9 +206,9 @@ impl Observer {
                 group.only_on.clone_from(allowed);
             }
             // A group that runs on the other side of a partition has no downtime.
-            group.period.take_if(|_| matches!(group.partition, Some(Partition::RunsOn { .. })));
+            group.period.take_if(|_| matches!(group.partition, Some(PartitionStatus::RunsOn { .. })));
             group.failure = cluster.groups[index].failures.failed.as_ref().map(|failed| failed.why.clone());
-            if let Some(copy) = &mut group.copy {
+            if let Some(copy) = &mut group.replica {
                 cluster.add_replica_details(index, copy);
             }
         }
@@ -212,10 +217,10 @@ impl Observer {
         status.safeguards.extend(cluster.fence_limit_checks());
         for node in &mut status.nodes {
             let peer = cluster.peers.get(&node.name);
-            node.stopped = peer.is_some_and(|peer| peer.presence == Presence::Left);
+            node.stopped = peer.is_some_and(|peer| peer.presence == PeerPresence::Left);
             node.seen_by = peer.and_then(|peer| cluster.who_still_hears(peer));
-            let life = peer.and_then(|peer| peer.life.generation);
-            let told = self.told.get(&node.name).filter(|told| told.life == life);
+            let life = peer.and_then(|peer| peer.incarnation.generation);
+            let told = self.told.get(&node.name).filter(|told| told.generation == life);
             node.version = if node.me { Some(&self.version) } else { told.map(|told| &told.version) }.cloned();
             node.keys = if node.me { self.keys } else { told.and_then(|told| told.keys) };
         }
@@ -223,24 +228,28 @@ impl Observer {
 }
 
 /// Updates a group's uptime tracker. Returns true if the group is found running although no start was observed.
-fn follow(track: &mut Track, cluster: &Cluster, index: usize) -> bool {
+fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
     let (group, me, now) = (&cluster.groups[index], &cluster.settings.me, cluster.clock.now);
     let id = group.settings.id;
-    let ailing = group.hold().is_some_and(|hold| hold.ailing.is_some());
+    let ailing = group.hold().is_some_and(|hold| hold.deferred_failure.is_some());
     let node_in = |state| {
         let peer = || cluster.peers.values().find(|peer| peer.claim(id).is_some_and(|claim| claim.state == state));
-        if group.here() == state && !ailing { Some(me) } else { peer().map(|peer| &peer.name) }
+        if group.claim_state() == state && !ailing { Some(me) } else { peer().map(|peer| &peer.name) }
     };
-    if let Some(node) = node_in(ClaimState::Running).or_else(|| cluster.old_peer().filter(|_| cluster.peer_has(index)))
+    if let Some(node) =
+        node_in(ClaimState::Running).or_else(|| cluster.legacy_peer().filter(|_| cluster.legacy_peer_holds(index)))
     {
         return track.runs(node, now);
     }
-    if matches!(group.state, State::Unlooked | State::Found(_)) {
+    if matches!(group.state, GroupState::Uninspected | GroupState::Found(_)) {
         return false;
     }
-    let answered = matches!(cluster.wire(index), Known::Said(Wire::Answered { serves: None | Some(true), .. }));
-    if answered || cluster.life.is_leaving() {
-        track.loses_sight();
+    let answered = matches!(
+        cluster.arp_result(index),
+        ArpProbeProgress::Said(ArpProbeResult::Answered { serves: None | Some(true), .. })
+    );
+    if answered || cluster.incarnation.is_leaving() {
+        track.reset();
         return false;
     }
     let starter = node_in(ClaimState::Starting);
@@ -248,30 +257,30 @@ fn follow(track: &mut Track, cluster: &Cluster, index: usize) -> bool {
         let peer = cluster.peers.get(node);
         let fitness = peer.map_or_else(|| Some(cluster.fitness(index)), |peer| Some(peer.claim(id)?.fitness));
         let last_beat = peer.filter(|peer| !peer.is_alive()).and_then(|peer| peer.heard.last);
-        End { at: last_beat.unwrap_or(now), failed: starter == Some(node) || fitness == Some(Fitness::Failed) }
+        RunEnd { at: last_beat.unwrap_or(now), failed: starter == Some(node) || fitness == Some(Fitness::Failed) }
     });
     false
 }
 
 /// Returns what delays the start of a group, if only a timer has to expire.
-fn wait(cluster: &Cluster, index: usize) -> Option<Wait> {
+fn wait(cluster: &Cluster, index: usize) -> Option<StartDelay> {
     let group = &cluster.groups[index];
     let left_ms = |until: Moment| Some(ms(until.since(cluster.clock.now))).filter(|left| *left > 0);
-    if cluster.is_maintained(group.settings.id) || cluster.is_kept_off_by_wire(index) {
+    if cluster.is_maintained(group.settings.id) || cluster.is_blocked_by_arp_reply(index) {
         return None;
     }
-    if group.here() != ClaimState::Want {
-        return Some(Wait::Retry { left_ms: left_ms(cluster.tried_again_at(index)?)? });
+    if group.claim_state() != ClaimState::Want {
+        return Some(StartDelay::Retry { left_ms: left_ms(cluster.retry_at(index)?)? });
     }
     let peer = cluster.judged().find(|peer| !peer.is_alive())?;
     let verdict = match peer.presence {
         _ if peer.is_blocked(group.settings.id) || quorum::needs_more_than_time(cluster, index, peer) => return None,
-        Presence::NeverHeard => peer.heard.silence.reaches(peer.first_patience(cluster.settings.timing)),
-        Presence::Dead(_) => cluster.clock.now,
-        Presence::Alive { .. } | Presence::Left => return None,
+        PeerPresence::NeverHeard => peer.heard.silence.reaches(peer.initial_timeout(cluster.settings.timing)),
+        PeerPresence::Dead(_) => cluster.clock.now,
+        PeerPresence::Alive { .. } | PeerPresence::Left => return None,
     };
     // Silence counts only after a link has had carrier for a deadtime (group/safety.rs).
-    let listened = cluster.media.connected_since? + cluster.deadtime();
+    let listened = cluster.network.connected_since? + cluster.deadtime();
     let unblocked = cluster.port_blocked_until(peer).unwrap_or_default();
-    Some(Wait::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened).max(unblocked))? })
+    Some(StartDelay::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened).max(unblocked))? })
 }

@@ -1,17 +1,17 @@
 //! The outputs of the core: actions for the heart process to execute, and events to report.
 
-use crate::beat::Pause;
+use crate::beat::MaintenanceRecord;
 use crate::cause::GroupCause;
-use crate::fastdead::Observed;
-use crate::input::{Answer, AskId, Refusal};
+use crate::fastdead::ObservedGaps;
+use crate::input::{ClusterResponse, RejectReason, RequestId};
 use crate::job::Job;
-use crate::message::{Hold, Message, NodeState};
+use crate::message::{LegacyGroupSet, Message, NodeState};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
-use crate::question::{Question, Wire};
-use crate::readiness::Check;
-use crate::right::{Record, Steer};
+use crate::question::{ArpProbeResult, NetworkRequest};
+use crate::readiness::SafeguardCheck;
+use crate::right::{GrantRecord, ReplicaInstruction};
 use crate::time::Moment;
-use crate::vote::{Agreed, Rule};
+use crate::vote::{QuorumRecord, QuorumRule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -19,18 +19,23 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {
     /// Send the message on all open links.
-    Say(Message),
+    #[serde(rename = "Say")]
+    Send(Message),
     /// Pass the job to the hands process.
-    Do(Job),
+    #[serde(rename = "Do")]
+    Run(Job),
     /// Report the event to the log, the history and the notifications.
-    Tell(Event),
+    #[serde(rename = "Tell")]
+    Report(Event),
     /// Respond to a request.
-    Answer { id: AskId, answer: Answer },
+    Answer { id: RequestId, answer: ClusterResponse },
     /// Persist this generation for the next start. The core already uses it.
-    Remember { generation: Generation },
+    #[serde(rename = "Remember")]
+    PersistGeneration { generation: Generation },
     /// Persist the last message received from a peer, so that replays are rejected after a restart. Also persist the
     /// groups that it failed to stop, so that they stay blocked if it goes silent.
-    RememberPeer {
+    #[serde(rename = "RememberPeer")]
+    PersistPeer {
         node: NodeName,
         generation: Generation,
         sequence: Sequence,
@@ -40,17 +45,21 @@ pub enum Output {
     /// Add the peer's heartbeat gaps since the last report to the persisted daily statistics. [`Input::Gaps`] follows.
     ///
     /// [`Input::Gaps`]: crate::Input::Gaps
-    RememberGaps { node: NodeName, observed: Observed },
+    #[serde(rename = "RememberGaps")]
+    PersistGaps { node: NodeName, observed: ObservedGaps },
     /// Persist the maintenance record. [`Input::Paused`] restores it at the next start.
     ///
     /// [`Input::Paused`]: crate::Input::Paused
-    RememberPause { pause: Pause },
+    #[serde(rename = "RememberPause")]
+    PersistMaintenance { pause: MaintenanceRecord },
     /// Persist the quorum rule, then confirm with [`Input::RuleWritten`](crate::Input::RuleWritten).
-    RememberRule { agreed: Agreed },
-    /// Replace all persisted write grants, then confirm with [`Input::RightsWritten`](crate::Input::RightsWritten).
-    RememberRights { records: Vec<(GroupId, Record)> },
-    /// Put a group's replica into this role. [`Input::Sighted`](crate::Input::Sighted) reports the result.
-    Steer { group: GroupId, steer: Steer },
+    #[serde(rename = "RememberRule")]
+    PersistRule { agreed: QuorumRecord },
+    /// Replace all persisted write grants, then confirm with [`Input::GrantsWritten`](crate::Input::GrantsWritten).
+    #[serde(rename = "RememberRights")]
+    PersistGrants { records: Vec<(GroupId, GrantRecord)> },
+    /// Put a group's replica into this role. [`Input::ReplicaObserved`](crate::Input::ReplicaObserved) reports the result.
+    Steer { group: GroupId, steer: ReplicaInstruction },
     /// Remove the addresses of these groups, but leave their services running. Restore the addresses of running groups
     /// that are no longer listed.
     Withhold { groups: Vec<GroupId> },
@@ -63,7 +72,7 @@ pub enum Output {
     SleepUntil(Moment),
     /// Send a probe or request to another host. Serialised under the name of the inner variant.
     #[serde(untagged)]
-    Question(Question),
+    Question(NetworkRequest),
 }
 
 /// An event for the log, the history and the notifications. The code that displays it builds the message from its
@@ -111,7 +120,7 @@ pub enum Event {
     PeerRefused {
         node: NodeName,
         link: LinkName,
-        why: Refusal,
+        why: RejectReason,
     },
     /// A live peer has stopped receiving our heartbeats or, if `deaf` is false, receives them again.
     PeerDeaf {
@@ -192,7 +201,7 @@ pub enum Event {
     Standby {
         from: NodeName,
         to: NodeName,
-        hold: Hold,
+        hold: LegacyGroupSet,
         step: StandbyStep,
     },
     /// A node has crashed repeatedly while running a group. It must stay up for `for_ms` before the group fails back.
@@ -204,29 +213,33 @@ pub enum Event {
         for_ms: u64,
     },
     /// Split brain: this node and `node` ran the group at the same time.
-    BothHold {
+    #[serde(rename = "both_hold")]
+    SplitBrain {
         group: GroupId,
         key: String,
         node: NodeName,
         we_keep: bool,
     },
     /// An ARP probe result that no other event reports. `held` means that the group was starting or running here.
-    Wire {
+    #[serde(rename = "wire")]
+    ArpProbe {
         group: GroupId,
         key: String,
-        wire: Wire,
+        wire: ArpProbeResult,
         held: bool,
     },
     /// Another host answers for, or announces, a service address of this node. `over` means that it has stopped. The
     /// hands process reports this; the core does not act on it.
-    AlsoAnswers {
+    #[serde(rename = "also_answers")]
+    AddressConflict {
         address: String,
         /// The MAC address of the other host.
         by: String,
         over: bool,
     },
     /// A host answers for unused addresses (proxy ARP), so its replies to ARP probes prove nothing.
-    AnswersForAll {
+    #[serde(rename = "answers_for_all")]
+    ProxyArp {
         interface: String,
         by: String,
     },
@@ -258,7 +271,7 @@ pub enum Event {
     },
     /// The quorum has come into force, or is no longer in force.
     Rule {
-        rule: Rule,
+        rule: QuorumRule,
         why: String,
     },
     /// The newest number in the witness store is lower than one that existed before.
@@ -268,10 +281,11 @@ pub enum Event {
     },
     /// A safeguard has failed or recovered. The observer reports this.
     Safeguard {
-        check: Check,
+        check: SafeguardCheck,
     },
     /// This node has lost quorum and removed its service addresses. `over` means that both are back.
-    StandsBack {
+    #[serde(rename = "stands_back")]
+    QuorumLost {
         over: bool,
     },
     /// A group's addresses are removed until the peer confirms that it has not taken over. `over` means that they are
@@ -281,12 +295,13 @@ pub enum Event {
         over: bool,
     },
     /// The replication of a group between this node and `node` has changed. `number` is the term of the write grant.
-    Copy {
+    #[serde(rename = "copy")]
+    Replication {
         group: GroupId,
         key: String,
         node: NodeName,
         number: u64,
-        change: CopyChange,
+        change: ReplicationChange,
     },
     Fence {
         node: NodeName,
@@ -336,7 +351,7 @@ pub enum GroupChange {
 /// A change of a group's replication, as seen by this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum CopyChange {
+pub enum ReplicationChange {
     /// This node has just become the primary, and runs standalone until the replica connects.
     Began,
     /// The primary has lost its replica, and runs standalone.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// The power state of the peer, read from the control lines of a serial cable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Power {
+pub enum PowerSignal {
     /// The cable does not carry the power signal.
     Unreported,
     On,
@@ -16,7 +16,7 @@ pub enum Power {
 /// The result of the leader check, for a group that follows a leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Lead {
+pub enum LeaderState {
     /// This node is the leader.
     Here,
     /// This node is not the leader.

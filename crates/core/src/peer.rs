@@ -19,33 +19,35 @@ mod troubles;
 mod unstopped;
 mod verdict;
 
-pub(crate) use candidate::Candidate;
-pub(crate) use fence::Attempt;
-pub(crate) use life::{Dialect, Life, Proof};
-pub(crate) use refused::{Refused, Row};
-pub(crate) use series::{ACK_EVERY, Place, Series};
-pub(crate) use signs::is_line;
-pub(crate) use silence::{Asked, Cut, Examination, Links, Pulsing, Sight, Silence, Stop};
-pub(crate) use verdict::verdict_time;
+pub(crate) use candidate::PendingIncarnation;
+pub(crate) use fence::FenceProgress;
+pub(crate) use life::{LivenessProof, PeerIncarnation, PeerProtocol};
+pub(crate) use refused::{RejectedMessages, RejectionStreak};
+pub(crate) use series::{ACK_EVERY, ReceiveWindow, SequencePosition};
+pub(crate) use signs::is_serial;
+pub(crate) use silence::{
+    HeartbeatRequests, HostCheckState, HostProbeState, LinkCarrierLoss, PeerLink, PeerLinks, ProbeOutage, SilenceTimer,
+};
+pub(crate) use verdict::dead_timeout;
 
 use crate::beat::{Claim, ClaimState, Fitness};
-use crate::decision::Silent;
+use crate::decision::SilenceTimeline;
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
-use crate::node::Identity;
-use crate::status::Verdict;
+use crate::node::NodeIdentity;
+use crate::status::TimeoutReason;
 use crate::time::Moment;
 use crate::timing::Timing;
-use fence::Fencing;
-use gaps::Gaps;
+use fence::PeerFencing;
+use gaps::GapTracker;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use unstopped::Unstopped;
+use unstopped::FailedStops;
 
 /// A daemon restart that the peer has announced. Its groups do not fail over until the deadline.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Away {
+pub(crate) struct AnnouncedRestart {
     pub(crate) until: Moment,
     /// The restart time that the peer requested, capped at the maximum.
     pub(crate) within: Duration,
@@ -55,7 +57,7 @@ pub(crate) struct Away {
 
 /// Whether a peer is alive, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Presence {
+pub(crate) enum PeerPresence {
     /// No message has arrived since this node started.
     NeverHeard,
     /// A message has arrived within deadtime.
@@ -63,18 +65,19 @@ pub(crate) enum Presence {
     /// The peer has released all groups and announced its shutdown.
     Left,
     /// The peer has timed out on all links. The value records how that was detected.
-    Dead(Silent),
+    Dead(SilenceTimeline),
 }
 
 /// When the peer's last message arrived, and how the peer has been probed since.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Heard {
+pub(crate) struct LastContact {
     pub(crate) last: Option<Moment>,
-    pub(crate) silence: Silence,
-    pub(crate) asked: Asked,
+    pub(crate) silence: SilenceTimer,
+    pub(crate) asked: HeartbeatRequests,
     /// The host check that tells whether the peer's host is up although its daemon is silent.
     #[serde(default)]
-    examination: Option<Examination>,
+    #[serde(rename = "examination")]
+    host_check: Option<HostCheckState>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -82,28 +85,31 @@ pub(crate) struct Peer {
     pub(crate) name: NodeName,
     /// The state that the peer reports, or `dead` once this node has declared it dead.
     pub(crate) state: NodeState,
-    pub(crate) presence: Presence,
-    pub(crate) life: Life,
+    pub(crate) presence: PeerPresence,
+    #[serde(rename = "life")]
+    pub(crate) incarnation: PeerIncarnation,
     /// Buffered messages that may be from the peer's next incarnation.
-    pub(crate) candidate: Option<Candidate>,
-    pub(crate) heard: Heard,
-    pub(crate) links: Links,
+    pub(crate) candidate: Option<PendingIncarnation>,
+    pub(crate) heard: LastContact,
+    pub(crate) links: PeerLinks,
     #[serde(default)]
-    pub(crate) pulse: Pulsing,
+    #[serde(rename = "pulse")]
+    pub(crate) host_probe: HostProbeState,
     /// Statistics on the gaps between the peer's heartbeats.
-    pub(crate) gaps: Gaps,
+    pub(crate) gaps: GapTracker,
     /// Rejected messages that claimed to be from this peer.
-    pub(crate) refused: Refused,
+    pub(crate) refused: RejectedMessages,
     /// Since when the peer has not been receiving our heartbeats although we receive its, and whether that has been
     /// reported.
     pub(crate) deaf: Option<(Moment, bool)>,
     /// Set while the peer's daemon performs an announced restart.
-    pub(crate) away: Option<Away>,
+    #[serde(rename = "away")]
+    pub(crate) restart: Option<AnnouncedRestart>,
     /// Whether an operator has confirmed that the peer is off. Cleared by its next message.
     #[serde(default)]
     pub(crate) known_off: bool,
     #[serde(default)]
-    pub(crate) fencing: Fencing,
+    pub(crate) fencing: PeerFencing,
     /// Since when the peer reports that it holds no group and reaches no other voter.
     #[serde(default)]
     pub(crate) isolated_since: Option<Moment>,
@@ -111,93 +117,98 @@ pub(crate) struct Peer {
     #[serde(default)]
     pub(crate) hardware_addresses: BTreeMap<String, String>,
     /// Groups that the peer failed to stop earlier. Kept until its current incarnation has proven that it is live.
-    pub(crate) unstopped: Unstopped,
+    pub(crate) unstopped: FailedStops,
 }
 
 impl Peer {
     /// Creates a peer that has not been seen yet, with the state that `identity` has persisted about it.
-    pub(crate) fn new(name: NodeName, links: &[LinkName], identity: &Identity, now: Moment) -> Self {
+    pub(crate) fn new(name: NodeName, links: &[LinkName], identity: &NodeIdentity, now: Moment) -> Self {
         let known = identity.known.iter().find(|(node, ..)| *node == name).map(|(_, life, number)| (*life, *number));
         let unstopped = identity.unstopped.get(&name).cloned().unwrap_or_default();
         Peer {
             name,
             state: NodeState::Init,
-            presence: Presence::NeverHeard,
-            life: Life::remembered(known),
+            presence: PeerPresence::NeverHeard,
+            incarnation: PeerIncarnation::remembered(known),
             candidate: None,
-            heard: Heard { last: None, silence: Silence::starting(now), asked: Asked::default(), examination: None },
-            links: Links::unseen(links, now),
-            pulse: Pulsing::default(),
-            gaps: Gaps::default(),
-            refused: Refused::default(),
+            heard: LastContact {
+                last: None,
+                silence: SilenceTimer::starting(now),
+                asked: HeartbeatRequests::default(),
+                host_check: None,
+            },
+            links: PeerLinks::unseen(links, now),
+            host_probe: HostProbeState::default(),
+            gaps: GapTracker::default(),
+            refused: RejectedMessages::default(),
             deaf: None,
-            away: None,
+            restart: None,
             known_off: false,
-            fencing: Fencing::default(),
+            fencing: PeerFencing::default(),
             isolated_since: None,
             hardware_addresses: BTreeMap::new(),
-            unstopped: Unstopped::remembered(unstopped),
+            unstopped: FailedStops::remembered(unstopped),
         }
     }
 
     /// Whether messages from a newer incarnation have arrived and are not accepted yet.
-    pub(crate) fn speaks_anew(&self) -> bool {
-        self.candidate.as_ref().is_some_and(|candidate| Some(candidate.generation()) > self.life.generation)
+    pub(crate) fn has_pending_incarnation(&self) -> bool {
+        self.candidate.as_ref().is_some_and(|candidate| Some(candidate.generation()) > self.incarnation.generation)
     }
 
     pub(crate) fn is_alive(&self) -> bool {
-        matches!(self.presence, Presence::Alive { .. })
+        matches!(self.presence, PeerPresence::Alive { .. })
     }
 
     pub(crate) fn alive_since(&self) -> Option<Moment> {
-        if let Presence::Alive { since } = self.presence { Some(since) } else { None }
+        if let PeerPresence::Alive { since } = self.presence { Some(since) } else { None }
     }
 
     /// Whether the peer is currently dead for the given reason.
-    pub(crate) fn is_dead_by(&self, verdict: Verdict) -> bool {
-        matches!(self.presence, Presence::Dead(Silent { limit, .. }) if limit == Some(verdict))
+    pub(crate) fn is_dead_by(&self, verdict: TimeoutReason) -> bool {
+        matches!(self.presence, PeerPresence::Dead(SilenceTimeline { limit, .. }) if limit == Some(verdict))
     }
 
     /// Whether the peer was declared dead because it failed a host check.
     pub(crate) fn is_down(&self) -> bool {
-        self.is_dead_by(Verdict::Powerless) || self.is_dead_by(Verdict::Pulseless)
+        self.is_dead_by(TimeoutReason::Powerless) || self.is_dead_by(TimeoutReason::HostProbeFailed)
     }
 
     /// Whether the peer has shut down or been declared dead.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(self.presence, Presence::Left | Presence::Dead(_))
+        matches!(self.presence, PeerPresence::Left | PeerPresence::Dead(_))
     }
 
     /// Whether the peer is alive and runs Heartbeat rather than Systole.
-    pub(crate) fn is_old(&self) -> bool {
-        self.is_alive() && self.life.dialect == Dialect::Heartbeat
+    pub(crate) fn is_legacy(&self) -> bool {
+        self.is_alive() && self.incarnation.protocol == PeerProtocol::Heartbeat
     }
 
     /// Resets failure detection, because a message from the peer has been accepted.
-    pub(crate) fn is_heard(&mut self, now: Moment) {
-        let silence = Silence::starting(now);
-        self.heard = Heard { last: Some(now), silence, asked: Asked::default(), examination: None };
-        (self.refused.row, self.pulse.stop) = (None, None);
+    pub(crate) fn record_contact(&mut self, now: Moment) {
+        let silence = SilenceTimer::starting(now);
+        self.heard = LastContact { last: Some(now), silence, asked: HeartbeatRequests::default(), host_check: None };
+        (self.refused.streak, self.host_probe.outage) = (None, None);
         self.known_off = false;
-        self.fencing.is_heard();
+        self.fencing.record_contact();
     }
 
     /// Records that the peer has acknowledged our messages. Its current claims then replace those of earlier
     /// incarnations.
     pub(crate) fn prove(&mut self) {
-        self.life.proof.given = true;
-        self.unstopped.is_replaced();
+        self.incarnation.proof.given = true;
+        self.unstopped.clear();
     }
 
     /// Marks the peer as dead or shut down. When it returns, it must acknowledge a message later than `said`, our
     /// latest sequence number.
-    pub(crate) fn goes(&mut self, presence: Presence, said: Sequence) {
-        if let Some(beat) = &self.life.beat {
-            self.unstopped.outlives(beat);
+    pub(crate) fn mark_gone(&mut self, presence: PeerPresence, said: Sequence) {
+        if let Some(beat) = &self.incarnation.beat {
+            self.unstopped.keep_from(beat);
         }
-        (self.presence, self.away, self.state) = (presence, None, NodeState::Dead);
-        self.life.series.forget_missing();
-        self.life.proof = Proof::wanted(said);
+        (self.presence, self.restart, self.state) = (presence, None, NodeState::Dead);
+        self.incarnation.window.forget_missing();
+        self.incarnation.proof = LivenessProof::wanted(said);
     }
 
     /// The peer's latest claim on a group, if the peer is alive and runs Systole.
@@ -207,13 +218,13 @@ impl Peer {
 
     /// The peer's latest claim on a group, even if the peer is dead.
     pub(crate) fn last_claim(&self, group: GroupId) -> Option<&Claim> {
-        self.life.beat.as_ref()?.claim(group)
+        self.incarnation.beat.as_ref()?.claim(group)
     }
 
     /// Whether the peer is alive and does not have this group configured. It may hold the same addresses under another
     /// name, as when haresources has been changed on only one node.
-    pub(crate) fn passes_over(&self, group: GroupId) -> bool {
-        self.is_alive() && self.life.beat.is_some() && self.last_claim(group).is_none()
+    pub(crate) fn lacks_group(&self, group: GroupId) -> bool {
+        self.is_alive() && self.incarnation.beat.is_some() && self.last_claim(group).is_none()
     }
 
     /// Whether the peer holds the group or may still run part of it.
@@ -222,7 +233,7 @@ impl Peer {
     }
 
     pub(crate) fn holds_any(&self, which: impl Fn(GroupId) -> bool) -> bool {
-        let claims = self.life.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| &beat.claims);
+        let claims = self.incarnation.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| &beat.claims);
         claims.into_iter().any(|claim| claim.state.is_held() && which(claim.group))
     }
 
@@ -235,72 +246,72 @@ impl Peer {
     /// failed stop.
     pub(crate) fn is_fit(&self, group: GroupId) -> bool {
         let able = |c: &Claim| c.fitness == Fitness::Fit && c.state != ClaimState::Blocked;
-        self.claim(group).is_some_and(able) && !self.is_leaving() && self.away.is_none()
+        self.claim(group).is_some_and(able) && !self.is_leaving() && self.restart.is_none()
     }
 
     /// Whether the peer would take the group if this node released it. It must have proven that it is live, since
     /// replayed heartbeats of a dead node look healthy too.
     pub(crate) fn would_take(&self, group: GroupId) -> bool {
-        self.life.proof.given && self.is_fit(group)
+        self.incarnation.proof.given && self.is_fit(group)
     }
 
     pub(crate) fn is_leaving(&self) -> bool {
-        self.life.beat.as_ref().is_some_and(|b| b.leaving)
+        self.incarnation.beat.as_ref().is_some_and(|b| b.leaving)
     }
 
     /// Whether the peer reports that our heartbeats are missing on one of its networks.
     pub(crate) fn misses_us(&self) -> bool {
-        self.life.beat.as_ref().and_then(|beat| beat.outlook.as_ref()).is_some_and(|outlook| outlook.misses)
+        self.incarnation.beat.as_ref().and_then(|beat| beat.neighbours.as_ref()).is_some_and(|outlook| outlook.misses)
     }
 
     /// The number of ping nodes that the peer reaches, if it is alive and has the same configuration.
     pub(crate) fn reached(&self) -> Option<u16> {
-        self.life.beat.as_ref().filter(|_| self.is_alive() && !self.life.files_differ)?.pings
+        self.incarnation.beat.as_ref().filter(|_| self.is_alive() && !self.incarnation.config_differs)?.pings
     }
 
     /// Records a message on a link. Returns true if that brings the link up.
-    pub(crate) fn see(&mut self, link: &LinkName, number: Option<Sequence>, now: Moment) -> bool {
-        self.links.see(link, number, self.life.floor, now)
+    pub(crate) fn record_on_link(&mut self, link: &LinkName, number: Option<Sequence>, now: Moment) -> bool {
+        self.links.record(link, number, self.incarnation.floor, now)
     }
 
     /// The failure timeout of a live peer: deadtime, extended during an announced restart.
-    pub(crate) fn patience(&self, deadtime: Duration) -> Duration {
-        let away = self.away.map(|away| self.heard.silence.lasting(away.until));
+    pub(crate) fn failure_timeout(&self, deadtime: Duration) -> Duration {
+        let away = self.restart.map(|away| self.heard.silence.lasting(away.until));
         away.unwrap_or_default().max(deadtime)
     }
 
     /// The timeout for the peer's first heartbeat. It gets a deadtime even if an operator has declared it off.
-    pub(crate) fn first_patience(&self, timing: Timing) -> Duration {
+    pub(crate) fn initial_timeout(&self, timing: Timing) -> Duration {
         if self.known_off { timing.deadtime() } else { timing.initdead() }
     }
 
-    pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
-        self.heard.silence.excuse(now, stall, long);
-        self.links.excuse(now, stall, long);
+    pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
+        self.heard.silence.discount_stall(now, stall, long);
+        self.links.discount_stall(now, stall, long);
         // No heartbeat requests were sent during our stall, so restart all checks.
-        if let Some(stop) = &mut self.pulse.stop {
-            stop.silence.excuse(now, stall, long);
-            (stop.noticed, stop.examination) = (now, Examination::Wanted);
+        if let Some(stop) = &mut self.host_probe.outage {
+            stop.silence.discount_stall(now, stall, long);
+            (stop.noticed, stop.host_check) = (now, HostCheckState::Wanted);
         }
     }
 
     /// Starts a new incarnation of the peer and discards the previous one's state. `said` is our latest sequence
     /// number.
-    pub(crate) fn begin_life(&mut self, generation: Generation, said: Sequence, now: Moment) {
-        if self.away.is_some() {
+    pub(crate) fn begin_incarnation(&mut self, generation: Generation, said: Sequence, now: Moment) {
+        if self.restart.is_some() {
             // The announced restart explains the missing heartbeats, so restart the link timeouts.
-            self.links.start_anew(now);
+            self.links.restart_timeouts(now);
         }
-        if let Some(beat) = &self.life.beat {
-            self.unstopped.outlives(beat);
+        if let Some(beat) = &self.incarnation.beat {
+            self.unstopped.keep_from(beat);
         }
-        if self.life.generation != Some(generation) {
+        if self.incarnation.generation != Some(generation) {
             self.links.forget_numbers();
         }
-        self.life = self.life.next(generation, said);
+        self.incarnation = self.incarnation.next(generation, said);
         self.refused.overtaken = false;
         if self.is_gone() {
-            self.presence = Presence::NeverHeard;
+            self.presence = PeerPresence::NeverHeard;
         }
     }
 }

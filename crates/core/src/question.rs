@@ -3,51 +3,58 @@
 //! See peer/signs.rs, group/probing.rs and `node/outlook.rs` for when they are made.
 
 use crate::names::{GroupId, LinkName, NodeName};
-use crate::pulse::Echo;
-use crate::right::Line;
-use crate::vote::{Challenge, Newest};
+use crate::pulse::HostProbeChange;
+use crate::right::GrantTerm;
+use crate::vote::{StoreChallenge, StoreHead};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A request that the hands process carries out on the network. The result comes back as a [`Reply`].
+/// A request that the hands process carries out on the network. The result comes back as a [`NetworkResponse`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Question {
+pub enum NetworkRequest {
     /// ARP probe: find out which host has the group's service addresses, with three attempts within `span_ms`.
     Probe { group: GroupId, span_ms: u64 },
     /// Host check: find out within `span_ms` whether the node answers on its own addresses.
-    Examine { node: NodeName, span_ms: u64 },
+    #[serde(rename = "Examine")]
+    CheckHost { node: NodeName, span_ms: u64 },
     /// Keep probing hosts outside the cluster on these interfaces, until the next such request.
     LookOutside { interfaces: Vec<String> },
     /// Host probe: keep pinging the node on these links until the next such request, and report changes.
-    Pulse { node: NodeName, links: Vec<LinkName> },
+    #[serde(rename = "Pulse")]
+    HostProbe { node: NodeName, links: Vec<LinkName> },
     /// Try to create a numbered entry in the witness store, then read the latest number. Without `create`, also check
     /// that the store accepts writes.
-    Folder { create: Option<Creation> },
+    #[serde(rename = "Folder")]
+    Store { create: Option<NewStoreEntry> },
     /// Write a challenge to the witness store, or verify the peer's.
     Challenge { step: ChallengeStep },
     /// Try to acquire term `number` of a write grant in the witness store, then read the latest term.
-    Right { copy: GroupId, number: u64 },
+    #[serde(rename = "Right")]
+    Grant { copy: GroupId, number: u64 },
     /// Query whether the node is powered off. With `shoot`, fence it first.
     Fence { node: NodeName, shoot: bool },
 }
 
-/// The result of a [`Question`].
+/// The result of a [`NetworkRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Reply {
+pub enum NetworkResponse {
     Probed {
         group: GroupId,
-        wire: Wire,
+        wire: ArpProbeResult,
     },
-    Examined {
+    #[serde(rename = "Examined")]
+    HostChecked {
         node: NodeName,
-        pulse: Pulse,
+        #[serde(rename = "pulse")]
+        result: HostCheckResult,
     },
     Outside {
         interface: String,
-        hosts: Vec<Outsider>,
+        hosts: Vec<ExternalHost>,
     },
-    Pulse {
-        echo: Echo,
+    #[serde(rename = "Pulse")]
+    HostProbe {
+        echo: HostProbeChange,
         /// The probed node. `None` in recordings from versions that probed only one peer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<NodeName>,
@@ -60,16 +67,18 @@ pub enum Reply {
     /// A changed result of the ARP test, which the hands process runs without a request.
     ArpTested(ArpTest),
     /// The latest entry of the witness store, or an error message for the operator.
-    Folder {
-        answer: Result<(Newest, Made), String>,
+    #[serde(rename = "Folder")]
+    Store {
+        answer: Result<(StoreHead, EntryOrigin), String>,
     },
     Challenged {
         result: ChallengeResult,
     },
     /// The witness store's identity and latest term, or `None` if the request failed.
-    Right {
+    #[serde(rename = "Right")]
+    Grant {
         copy: GroupId,
-        line: Option<(u32, Line)>,
+        line: Option<(u32, GrantTerm)>,
     },
     /// Confirmation that the node is off, or an error message for the operator.
     Fenced {
@@ -96,14 +105,14 @@ pub enum ChallengeStep {
     /// Write a random value under the next name of this node, and read it back.
     Post,
     /// Try to create the name of the peer's challenge, and read its value.
-    Verify(Challenge),
+    Verify(StoreChallenge),
 }
 
 /// The result of a [`ChallengeStep`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChallengeResult {
-    Posted(Challenge),
+    Posted(StoreChallenge),
     Verified,
     /// The peer has written a newer challenge meanwhile.
     Superseded,
@@ -142,7 +151,7 @@ impl fmt::Display for StoreFault {
 
 /// A numbered entry to create in the witness store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Creation {
+pub struct NewStoreEntry {
     pub number: u64,
     /// Whether the entry excludes the peer from the quorum.
     pub out: bool,
@@ -151,7 +160,7 @@ pub struct Creation {
 /// The origin of the latest entry in the witness store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Made {
+pub enum EntryOrigin {
     /// This request created the entry: it contains the request's random token.
     AsAsked,
     /// The peer created the entry to exclude this node. An entry that is still empty is treated the same way.
@@ -162,7 +171,7 @@ pub enum Made {
 /// Whether the service addresses are probed by ARP before a failover from an unreachable node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Probing {
+pub enum ArpProbeMode {
     /// No probe: `#@ probe off`, or the group has no address that Systole manages.
     #[default]
     Off,
@@ -175,7 +184,7 @@ pub enum Probing {
 /// The result of an ARP probe for all service addresses of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wire {
+pub enum ArpProbeResult {
     /// No host answered any of three attempts.
     Silent,
     /// A host has this address.
@@ -192,18 +201,18 @@ pub enum Wire {
 
 /// The current state of a group's ARP probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Known<'a> {
+pub(crate) enum ArpProbeProgress<'a> {
     /// Probing is disabled, or the group has no address that Systole manages.
     Unasked,
     /// No round of probes has given a usable result yet.
     Asking,
-    Said(&'a Wire),
+    Said(&'a ArpProbeResult),
 }
 
 /// The result of a host check. A kernel answers for its own addresses even if the daemon is dead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Pulse {
+pub enum HostCheckResult {
     /// The host answered.
     Beats,
     /// The host answers ARP but no longer pings: one of its interfaces has lost its link, or a firewall blocks ICMP.
@@ -216,7 +225,7 @@ pub enum Pulse {
 
 /// A host outside the cluster that has answered this node within the last hour.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outsider {
+pub struct ExternalHost {
     /// A digest of the host's address, equal on all nodes.
     pub id: u32,
     /// The host's address, for display.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 /// The newest evidence about one safeguard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Check {
+pub struct SafeguardCheck {
     pub safeguard: Safeguard,
     /// The safeguard's name in messages and metric labels, such as `the witness pi`.
     pub subject: String,
-    pub result: Health,
+    pub result: SafeguardHealth,
     /// The cause and the fix. For a healthy safeguard, the part that could not be verified, if any.
     pub reason: Option<String>,
     /// The age of the newest evidence, if there is any.
@@ -39,7 +39,7 @@ pub enum Safeguard {
 /// The result of a check. Only a healthy safeguard counts for the protection level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Health {
+pub enum SafeguardHealth {
     Healthy,
     Failed,
     /// There is no fresh evidence either way.
@@ -49,7 +49,7 @@ pub enum Health {
 /// The last result of `systole fence test` for one device. Only switching shows that a device controls the right machine.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SwitchTest {
+pub enum FenceTestResult {
     #[default]
     Never,
     Passed,
@@ -81,53 +81,54 @@ impl Safeguard {
     }
 }
 
-impl Health {
+impl SafeguardHealth {
     /// Returns the name used in `status`.
     pub fn as_str(self) -> &'static str {
         match self {
-            Health::Healthy => "healthy",
-            Health::Failed => "failed",
-            Health::Unknown => "unknown",
+            SafeguardHealth::Healthy => "healthy",
+            SafeguardHealth::Failed => "failed",
+            SafeguardHealth::Unknown => "unknown",
         }
     }
 }
 
-impl SwitchTest {
+impl FenceTestResult {
     /// Returns the message for a failed test. Such a device is not trusted to report that a node is powered off.
     pub fn failure(&self) -> Option<String> {
-        let SwitchTest::Failed(why) = self else { return None };
+        let FenceTestResult::Failed(why) = self else { return None };
         Some(format!("the device failed its last test ({why}) and is not used until it passes one"))
     }
 
     /// Returns whether the device has passed its test, and so counts for the protection level.
     pub fn is_passed(&self) -> bool {
-        *self == SwitchTest::Passed
+        *self == FenceTestResult::Passed
     }
 }
 
-impl Check {
+impl SafeguardCheck {
     /// Builds the check of the fence device for `node` from its last test and its last status request.
-    pub fn of_fence(subject: String, node: &NodeName, test: &SwitchTest, poll: FencePoll) -> Check {
+    pub fn of_fence(subject: String, node: &NodeName, test: &FenceTestResult, poll: FencePoll) -> SafeguardCheck {
         let (age_ms, poll_error) = match poll {
             FencePoll::Pending => (None, None),
             FencePoll::Answered { age_ms } => (Some(age_ms), None),
             FencePoll::Failed { why } => (None, Some(why)),
         };
         let (result, reason) = match (test.failure().or(poll_error), age_ms) {
-            (Some(why), _) => (Health::Failed, Some(format!("{why}. Test it: systole fence test {node}"))),
+            (Some(why), _) => (SafeguardHealth::Failed, Some(format!("{why}. Test it: systole fence test {node}"))),
             (None, None) => {
-                (Health::Unknown, Some(format!("the device has not yet reported that {node} is powered on")))
+                (SafeguardHealth::Unknown, Some(format!("the device has not yet reported that {node} is powered on")))
             }
-            (None, Some(_)) if test.is_passed() => (Health::Healthy, None),
-            (None, Some(_)) => {
-                (Health::Healthy, Some(format!("the device has never been tested; run: systole fence test {node}")))
-            }
+            (None, Some(_)) if test.is_passed() => (SafeguardHealth::Healthy, None),
+            (None, Some(_)) => (
+                SafeguardHealth::Healthy,
+                Some(format!("the device has never been tested; run: systole fence test {node}")),
+            ),
         };
-        Check { safeguard: Safeguard::Fence, subject, result, reason, age_ms }
+        SafeguardCheck { safeguard: Safeguard::Fence, subject, result, reason, age_ms }
     }
 
     /// Returns whether the safeguard is known to work.
     pub fn is_healthy(&self) -> bool {
-        self.result == Health::Healthy
+        self.result == SafeguardHealth::Healthy
     }
 }

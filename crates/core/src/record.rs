@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::input::Input;
 use crate::names::GroupId;
-use crate::node::Identity;
+use crate::node::NodeIdentity;
 use crate::output::Output;
-use crate::settings::Settings;
+use crate::settings::ClusterSettings;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +14,12 @@ pub const FORMAT: u32 = 2;
 /// Maximum number of outputs for one input. More would mean an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
 
-/// One line of a recording. A file consists of one `Head`, followed by consecutive turns.
+/// One line of a recording. A file consists of one `RecordingHeader`, followed by consecutive turns.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Entry {
-    Head(Box<Head>),
-    Turn(Turn),
+pub enum RecordingEntry {
+    Head(Box<RecordingHeader>),
+    Turn(RecordedTurn),
     /// Recording stopped here, although the node may have kept running. `why` is a message for the reader.
     End {
         why: String,
@@ -28,29 +28,29 @@ pub enum Entry {
 
 /// The header of a recording, with the initial state for a replay.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Head {
+pub struct RecordingHeader {
     /// [`FORMAT`] of the writer.
     pub format: u32,
     /// The version of the program that wrote the recording. Other versions may make different decisions.
     pub program: String,
     /// The wall-clock time in milliseconds since 1970, for information only.
     pub at_ms: u64,
-    pub origin: Origin,
+    pub origin: RecordingOrigin,
 }
 
 /// The initial state of a recording.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Origin {
+pub enum RecordingOrigin {
     /// The recording begins at the start of the daemon.
-    Start { settings: Box<Settings>, identity: Identity, at: Moment },
+    Start { settings: Box<ClusterSettings>, identity: NodeIdentity, at: Moment },
     /// The recording begins with a snapshot of a running node. The `lost` turns before it were not recorded.
     Middle { lost: u64, cluster: Box<Cluster> },
 }
 
 /// One input with its time, and all resulting outputs up to and including `SleepUntil`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct RecordedTurn {
     pub at: Moment,
     #[serde(rename = "in")]
     pub input: Input,
@@ -58,12 +58,12 @@ pub struct Turn {
     pub outputs: Vec<Output>,
 }
 
-impl Origin {
+impl RecordingOrigin {
     /// The node as it was at the beginning of the recording.
     pub fn cluster(self) -> Cluster {
         match self {
-            Origin::Start { settings, identity, at } => Cluster::new(*settings, identity, at),
-            Origin::Middle { cluster, .. } => *cluster,
+            RecordingOrigin::Start { settings, identity, at } => Cluster::new(*settings, identity, at),
+            RecordingOrigin::Middle { cluster, .. } => *cluster,
         }
     }
 }
@@ -73,8 +73,8 @@ impl Cluster {
     pub fn logged_refusals(&self) -> Vec<(GroupId, String)> {
         let mut refusals = Vec::new();
         for group in &self.groups {
-            let current = group.account.refusal.as_ref();
-            let earlier = group.account.told.recent(self.clock.now).filter(|text| Some(*text) != current);
+            let current = group.explanation.refusal.as_ref();
+            let earlier = group.explanation.told.recent(self.clock.now).filter(|text| Some(*text) != current);
             refusals.extend(current.into_iter().chain(earlier).map(|text| (group.settings.id, text.clone())));
         }
         refusals
@@ -83,7 +83,7 @@ impl Cluster {
     /// Replaces the text of a logged refusal, for replaying a snapshot of a version that worded it differently.
     pub fn reword_refusal(&mut self, group: GroupId, old: &str, new: &str) {
         let Some(index) = self.index_of(group) else { return };
-        let account = &mut self.groups[index].account;
+        let account = &mut self.groups[index].explanation;
         for text in account.refusal.iter_mut().chain(account.told.values_mut()) {
             if text.as_str() == old {
                 new.clone_into(text);
@@ -92,9 +92,9 @@ impl Cluster {
     }
 }
 
-impl Turn {
+impl RecordedTurn {
     /// Feeds one input to the core and collects its outputs.
-    pub fn take(cluster: &mut Cluster, at: Moment, input: Input) -> Turn {
+    pub fn take(cluster: &mut Cluster, at: Moment, input: Input) -> RecordedTurn {
         cluster.handle(at, input.clone());
         let mut outputs = Vec::new();
         while outputs.len() < OUTPUTS_MAX {
@@ -105,6 +105,6 @@ impl Turn {
                 break;
             }
         }
-        Turn { at, input, outputs }
+        RecordedTurn { at, input, outputs }
     }
 }

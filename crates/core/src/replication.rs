@@ -60,7 +60,7 @@ pub struct ReplicaFacts {
 /// The part of its [`ReplicaFacts`] that a node sends in each heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ReplicaReport {
-    /// [`CopySettings::id`](crate::right::CopySettings::id).
+    /// [`ReplicaSettings::id`](crate::right::ReplicaSettings::id).
     pub copy: GroupId,
     /// The sender's replica has been promoted, even if the rest of its group is still starting.
     pub primary: bool,
@@ -71,7 +71,7 @@ pub struct ReplicaReport {
 
 /// How the data of this node relate to those of its peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Comparison {
+pub(crate) enum DataComparison {
     Ahead,
     Equal,
     Behind,
@@ -123,35 +123,35 @@ impl DataState {
 
     /// Compares these data with the peer's. `in_sync` means that the grant record says both nodes had every commit;
     /// without it, the data are the only evidence.
-    pub(crate) fn compare(&self, peer: &DataState, in_sync: bool) -> Comparison {
+    pub(crate) fn compare(&self, peer: &DataState, in_sync: bool) -> DataComparison {
         let unrelated = self.identity.zip(peer.identity).is_some_and(|(ours, theirs)| ours != theirs);
         let order = match (self.origin, peer.origin) {
-            (true, true) => return Comparison::Diverged,
+            (true, true) => return DataComparison::Diverged,
             // A node that was set up again from another database does not have the commits that the record is about.
             (ours, theirs) if unrelated && in_sync && ours != theirs => theirs.cmp(&ours),
-            _ if unrelated => return Comparison::Diverged,
+            _ if unrelated => return DataComparison::Diverged,
             (true, false) => Ordering::Greater,
             (false, true) => Ordering::Less,
             (false, false) => {
-                let Some((ours, theirs)) = self.position.zip(peer.position) else { return Comparison::Unknown };
+                let Some((ours, theirs)) = self.position.zip(peer.position) else { return DataComparison::Unknown };
                 let (offset, timeline) = (ours.offset.cmp(&theirs.offset), ours.timeline.cmp(&theirs.timeline));
                 if !in_sync && offset.is_ne() && timeline == offset.reverse() {
-                    return Comparison::Diverged;
+                    return DataComparison::Diverged;
                 }
                 offset.then(timeline)
             }
         };
         match order {
-            Ordering::Greater => Comparison::Ahead,
-            Ordering::Equal => Comparison::Equal,
-            Ordering::Less => Comparison::Behind,
+            Ordering::Greater => DataComparison::Ahead,
+            Ordering::Equal => DataComparison::Equal,
+            Ordering::Less => DataComparison::Behind,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Comparison::{Ahead, Behind, Diverged, Equal, Unknown};
+    use super::DataComparison::{Ahead, Behind, Diverged, Equal, Unknown};
     use super::*;
 
     fn at(timeline: u64, offset: u64) -> DataState {

@@ -1,16 +1,16 @@
 //! The part of the configuration that the core needs. See systole-config for parsing.
 
 use crate::names::{GroupId, LinkName, NodeName};
-use crate::question::Probing;
-use crate::right::CopySettings;
+use crate::question::ArpProbeMode;
+use crate::right::ReplicaSettings;
 use crate::timing::Timing;
-use crate::vote::Third;
+use crate::vote::QuorumSettings;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The cluster configuration of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Settings {
+pub struct ClusterSettings {
     /// This node; always one of `nodes`.
     pub me: NodeName,
     /// All nodes in the order of ha.cf.
@@ -28,7 +28,8 @@ pub struct Settings {
     pub outside: bool,
     /// Whether to send host probes to the active node. False in recordings of versions without them.
     #[serde(default)]
-    pub pulse: bool,
+    #[serde(rename = "pulse")]
+    pub host_probe: bool,
     /// The rules that keep a group on the node that served it apply (decision 45). False in recordings of versions without them.
     #[serde(default)]
     pub continuity: bool,
@@ -37,7 +38,7 @@ pub struct Settings {
     /// The third voter. `None` for a pair without a witness, for more than three nodes, and in recordings of versions
     /// without quorum.
     #[serde(default)]
-    pub third: Option<Third>,
+    pub third: Option<QuorumSettings>,
     /// The nodes that have a fence device (`#@ fence`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fenced: Vec<NodeName>,
@@ -56,7 +57,7 @@ pub struct FormerReading {
     pub digest: u32,
 }
 
-impl Settings {
+impl ClusterSettings {
     /// Returns whether a peer that sends this digest has the same configuration.
     pub(crate) fn matches_digest(&self, digest: u32) -> bool {
         digest == self.digest || self.former.is_some_and(|former| former.digest == digest)
@@ -80,36 +81,38 @@ pub struct GroupSettings {
     pub interfaces: Vec<String>,
     /// Whether to send ARP probes for the service addresses before a failover from a silent peer.
     #[serde(default)]
-    pub probe: Probing,
+    pub probe: ArpProbeMode,
     /// The limit on local restarts of a failed resource.
     #[serde(default)]
-    pub retries: Retries,
+    pub retries: RetryLimit,
     /// The group has a disk or a database, so running it on two nodes at once would corrupt data.
     #[serde(default)]
-    pub once: bool,
+    #[serde(rename = "once")]
+    pub has_data: bool,
     /// Some of the group's services also run on the standby nodes (`warm=yes`).
     #[serde(default)]
     pub warm: bool,
-    /// The group runs on the node that is the application's leader (`follow=`), as reported by [`Input::Followed`].
+    /// The group runs on the node that is the application's leader (`follow=`), as reported by [`Input::LeaderChecked`].
     ///
-    /// [`Input::Followed`]: crate::Input::Followed
+    /// [`Input::LeaderChecked`]: crate::Input::LeaderChecked
     #[serde(default)]
     pub follows: bool,
     /// The replication settings, if the group's data is replicated between the two nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy: Option<CopySettings>,
+    #[serde(rename = "copy")]
+    pub replica: Option<ReplicaSettings>,
 }
 
 /// `#@ retries 3/10m`: this many restarts on one node within a sliding window; the next failure moves the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Retries {
+pub struct RetryLimit {
     pub count: u32,
     pub within: Duration,
 }
 
-impl Default for Retries {
+impl Default for RetryLimit {
     fn default() -> Self {
-        Retries { count: 3, within: Duration::from_secs(600) }
+        RetryLimit { count: 3, within: Duration::from_secs(600) }
     }
 }
 

@@ -4,22 +4,22 @@ mod network;
 mod quorum;
 mod replica;
 
-pub use network::{Detection, DetectionLimit, GroupNetwork};
-pub use quorum::{VoiceStatus, VoicesStatus, Witnessed};
-pub use replica::{CopyStatus, NodeDetail};
+pub use network::{DetectionLimit, DetectionTime, GroupNetwork};
+pub use quorum::{QuorumStatus, VoterStatus, WitnessedNode};
+pub use replica::{NodeDetail, ReplicationStatus};
 
 use crate::beat::{ClaimState, Fitness};
-use crate::job::Warmth;
+use crate::job::WarmState;
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, LinkName, NodeName};
-use crate::outside::{Lead, Power};
-use crate::pulse::Protocol;
-use crate::readiness::Check;
+use crate::outside::{LeaderState, PowerSignal};
+use crate::pulse::HostProbeProtocol;
+use crate::readiness::SafeguardCheck;
 use serde::{Deserialize, Serialize};
 
 /// One node's view of the cluster. Ages are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Status {
+pub struct ClusterStatus {
     pub node: NodeName,
     pub state: NodeState,
     pub generation: Generation,
@@ -28,7 +28,7 @@ pub struct Status {
     /// Whether the hands process is running.
     pub hands: bool,
     pub nodes: Vec<NodeStatus>,
-    pub media: Vec<MediumStatus>,
+    pub media: Vec<LocalLinkStatus>,
     /// Hosts outside the cluster that are pinged, in the order of ha.cf.
     #[serde(default)]
     pub pings: Vec<PingStatus>,
@@ -37,10 +37,11 @@ pub struct Status {
     pub maintenance: Option<MaintenanceStatus>,
     /// The quorum, if there is a witness or a third node.
     #[serde(default)]
-    pub voices: Option<VoicesStatus>,
+    #[serde(rename = "voices")]
+    pub quorum: Option<QuorumStatus>,
     /// The evidence for each safeguard. The observer adds the quorum, and the hands process adds the fence devices.
     #[serde(default)]
-    pub safeguards: Vec<Check>,
+    pub safeguards: Vec<SafeguardCheck>,
 }
 
 /// A maintenance in progress, during which restarts and failover are paused.
@@ -68,10 +69,11 @@ pub struct NodeStatus {
     pub same_configuration: Option<bool>,
     /// Problems in the communication with the peer. None of them makes it dead.
     #[serde(default)]
-    pub named: Vec<Named>,
+    #[serde(rename = "named")]
+    pub problems: Vec<PeerProblem>,
     /// The service network on which heartbeats fail while another link still works.
     #[serde(default)]
-    pub apart: Option<Apart>,
+    pub apart: Option<LinkPartition>,
     /// The age of the newest heartbeat on any link.
     pub last_beat_ms: Option<u64>,
     pub links: Vec<LinkStatus>,
@@ -112,7 +114,7 @@ pub struct SilenceStatus {
     /// The failure timeout: the time without heartbeats after which the peer is normally declared dead.
     pub verdict_ms: u64,
     /// Whether the timeout is shorter than `deadtime`, and if not, why.
-    pub verdict: Verdict,
+    pub verdict: TimeoutReason,
     /// The longest heartbeat gap in the last seven days that was not a failure.
     pub worst_gap_ms: u64,
     /// The number of seconds for which the peer was monitored in the last seven days.
@@ -128,14 +130,15 @@ pub struct SilenceStatus {
     pub better_deadtime_ms: Option<u64>,
     /// The state of the host probe, if this node probes the peer.
     #[serde(default)]
-    pub pulse: Option<PulseStatus>,
+    #[serde(rename = "pulse")]
+    pub host_probe: Option<HostProbeStatus>,
 }
 
 /// The state of the host probe for one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PulseStatus {
+pub struct HostProbeStatus {
     /// The protocol in which the peer's kernel answers, or `None` if it does not.
-    pub answers: Option<Protocol>,
+    pub answers: Option<HostProbeProtocol>,
     /// The time from the last reply until the peer is declared dead. `None` if that is no faster than deadtime.
     pub verdict_ms: Option<u64>,
     /// The longest gap between replies in the last seven days that was not a failure, or 0.
@@ -145,13 +148,14 @@ pub struct PulseStatus {
 /// Whether a silent peer is declared dead before deadtime, and why. Only the first three variants mean that it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Verdict {
+pub enum TimeoutReason {
     /// The evidence about the peer's heartbeats allows a shorter timeout.
     Early,
     /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     Powerless,
     /// The peer has stopped answering the host probe and all other probes.
-    Pulseless,
+    #[serde(rename = "pulseless")]
+    HostProbeFailed,
     /// Fast failure detection is disabled (`#@ fastdead off`).
     Off,
     /// The peer is gone, or no node may act on its silence.
@@ -174,7 +178,7 @@ pub enum Verdict {
 
 /// A network on which heartbeats fail, and which of the two nodes still reaches neighbours there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Apart {
+pub struct LinkPartition {
     pub link: LinkName,
     /// Whether this node, and whether the peer, reaches the router or else a neighbour. `None` if they know no common
     /// host.
@@ -184,7 +188,7 @@ pub struct Apart {
 /// A problem with a peer that is neither healthy nor dead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Named {
+pub enum PeerProblem {
     /// The peer's heartbeats arrive, but it does not receive ours.
     OneWay,
     /// The peer's frames on `link` fail authentication.
@@ -211,14 +215,14 @@ pub struct LinkStatus {
 
 /// The state of one local link.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MediumStatus {
+pub struct LocalLinkStatus {
     pub link: LinkName,
     pub open: bool,
     /// A description of the open link, or the reason why it is not open.
     pub detail: String,
     /// The peer's power state, for a serial link.
     #[serde(default)]
-    pub power: Option<Power>,
+    pub power: Option<PowerSignal>,
     /// The power signal has dropped at least once, so it works. A port without that line always shows it as up.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub proven: bool,
@@ -243,12 +247,12 @@ pub struct GroupStatus {
     pub name: Option<String>,
     /// The current uptime or downtime. `None` while the group may be running where this node cannot observe it.
     #[serde(default)]
-    pub period: Option<Period>,
+    pub period: Option<UptimePeriod>,
     #[serde(default)]
-    pub waits: Option<Wait>,
+    pub waits: Option<StartDelay>,
     /// The effect of the quorum on the group while a peer is unreachable. The observer adds this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub partition: Option<Partition>,
+    pub partition: Option<PartitionStatus>,
     /// Failure detection and the state of the service addresses. The observer adds this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<GroupNetwork>,
@@ -260,7 +264,7 @@ pub struct GroupStatus {
     pub owners: Vec<NodeName>,
     /// Set if no reachable node runs the group, but another host may.
     #[serde(default)]
-    pub elsewhere: Option<Elsewhere>,
+    pub elsewhere: Option<UnknownLocation>,
     /// The group's state on this node.
     pub here: ClaimState,
     pub fitness: Fitness,
@@ -279,7 +283,8 @@ pub struct GroupStatus {
     pub follows: Option<FollowStatus>,
     /// The replication state, if the group has a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub copy: Option<CopyStatus>,
+    #[serde(rename = "copy")]
+    pub replica: Option<ReplicationStatus>,
     /// A failure on this node that is not recovered because of maintenance.
     #[serde(default)]
     pub left_failed: Option<String>,
@@ -312,7 +317,7 @@ impl GroupStatus {
 
 /// The uninterrupted uptime of a group on one node, or its downtime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Period {
+pub struct UptimePeriod {
     /// The node that runs the group, or `None` if the group is down.
     pub on: Option<NodeName>,
     pub for_ms: u64,
@@ -323,7 +328,7 @@ pub struct Period {
 /// The timer that must expire before this node starts a stopped group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wait {
+pub enum StartDelay {
     /// A heartbeat from the unreachable `node` may still arrive.
     Unheard { node: NodeName, left_ms: u64 },
     /// The group failed on this node, and waits for its next attempt.
@@ -333,7 +338,7 @@ pub enum Wait {
 /// The situation of a group while a peer is unreachable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Partition {
+pub enum PartitionStatus {
     /// This node would start the group, but cannot get a vote against `silent`. Waiting does not help.
     NoQuorum { silent: NodeName },
     /// The unreachable `node` last reported running the group, and the voter `by` still sees that node.
@@ -345,7 +350,7 @@ pub enum Partition {
 /// The reason why it is unknown where a group runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Elsewhere {
+pub enum UnknownLocation {
     /// A host answers for a service address. The fields are those of [`Wire::Answered`](crate::Wire::Answered).
     Answers { address: String, by: String, serves: Option<bool> },
     /// These nodes may be running the group: their heartbeats are missing or rejected.
@@ -355,7 +360,7 @@ pub enum Elsewhere {
 /// The result of a group's leader check on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowStatus {
-    pub lead: Lead,
+    pub lead: LeaderState,
     /// The checked URL and its response.
     pub said: String,
 }
@@ -363,7 +368,7 @@ pub struct FollowStatus {
 /// The state of a group's warm services on each node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WarmStatus {
-    pub here: Warmth,
+    pub here: WarmState,
     /// The live peers, each with whether it is ready to take the group.
     pub others: Vec<(NodeName, bool)>,
 }

@@ -12,17 +12,17 @@ use std::collections::BTreeMap;
     bound(serialize = "K: Ord + Clone + Serialize, V: Clone + Serialize"),
     bound(deserialize = "K: Ord + Deserialize<'de>, V: Deserialize<'de>")
 )]
-pub(crate) struct Table<K, V>(Vec<(K, V)>);
+pub(crate) struct SmallMap<K, V>(Vec<(K, V)>);
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V> Default for SmallMap<K, V> {
     fn default() -> Self {
-        Table::new()
+        SmallMap::new()
     }
 }
 
-impl<K, V> Table<K, V> {
+impl<K, V> SmallMap<K, V> {
     pub(crate) fn new() -> Self {
-        Table(Vec::new())
+        SmallMap(Vec::new())
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -58,7 +58,7 @@ impl<K, V> Table<K, V> {
     }
 }
 
-impl<K: Ord, V> Table<K, V> {
+impl<K: Ord, V> SmallMap<K, V> {
     pub(crate) fn get<Q: Eq + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -92,27 +92,27 @@ impl<K: Ord, V> Table<K, V> {
     }
 }
 
-impl<K: Ord, V> FromIterator<(K, V)> for Table<K, V> {
+impl<K: Ord, V> FromIterator<(K, V)> for SmallMap<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        Table(entries.into_iter().collect::<BTreeMap<K, V>>().into_iter().collect())
+        SmallMap(entries.into_iter().collect::<BTreeMap<K, V>>().into_iter().collect())
     }
 }
 
-impl<K: Ord, V> From<BTreeMap<K, V>> for Table<K, V> {
+impl<K: Ord, V> From<BTreeMap<K, V>> for SmallMap<K, V> {
     fn from(map: BTreeMap<K, V>) -> Self {
-        Table(map.into_iter().collect())
+        SmallMap(map.into_iter().collect())
     }
 }
 
-impl<K: Ord, V> From<Table<K, V>> for BTreeMap<K, V> {
-    fn from(table: Table<K, V>) -> Self {
+impl<K: Ord, V> From<SmallMap<K, V>> for BTreeMap<K, V> {
+    fn from(table: SmallMap<K, V>) -> Self {
         table.0.into_iter().collect()
     }
 }
 
 #[cfg(test)]
 #[allow(clippy::expect_used)]
-impl<K: Ord, V> std::ops::Index<&K> for Table<K, V> {
+impl<K: Ord, V> std::ops::Index<&K> for SmallMap<K, V> {
     type Output = V;
 
     fn index(&self, key: &K) -> &V {
@@ -122,18 +122,18 @@ impl<K: Ord, V> std::ops::Index<&K> for Table<K, V> {
 
 #[cfg(test)]
 mod tests {
-    use super::Table;
+    use super::SmallMap;
     use std::collections::BTreeMap;
 
     #[test]
-    fn it_is_in_order_however_it_was_filled_and_the_last_word_counts() {
-        let mut table: Table<String, u8> =
+    fn keys_are_sorted_and_the_last_insert_wins() {
+        let mut table: SmallMap<String, u8> =
             [("b", 1), ("c", 2), ("b", 3)].map(|(key, n)| (key.to_owned(), n)).into_iter().collect();
         assert_eq!(table.insert("a".to_owned(), 4), None);
         assert_eq!(table.insert("c".to_owned(), 5), Some(2));
         assert_eq!((table.get("b"), table.get("d"), table.len()), (Some(&3), None, 3));
         assert!(table.keys().eq(["a", "b", "c"]));
         let map = BTreeMap::from(table.clone());
-        assert!(map.iter().eq(table.iter()) && Table::from(map).values().eq(&[4, 3, 5]));
+        assert!(map.iter().eq(table.iter()) && SmallMap::from(map).values().eq(&[4, 3, 5]));
     }
 }

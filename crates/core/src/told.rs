@@ -5,26 +5,26 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Minimum interval between two reports of the same value.
-const AGAIN: Duration = Duration::from_secs(60);
+const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of values tracked. Further ones are not suppressed.
-const MOST: usize = 16;
+const TRACKED_MAX: usize = 16;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Told<T>(Vec<(T, Moment)>);
+pub(crate) struct RepeatFilter<T>(Vec<(T, Moment)>);
 
-impl<T> Default for Told<T> {
+impl<T> Default for RepeatFilter<T> {
     fn default() -> Self {
-        Told(Vec::new())
+        RepeatFilter(Vec::new())
     }
 }
 
-impl<T: PartialEq> Told<T> {
+impl<T: PartialEq> RepeatFilter<T> {
     /// Returns whether `what` should be reported, and if so records it as reported.
-    pub(crate) fn is_news(&mut self, what: T, now: Moment) -> bool {
-        self.0.retain(|(_, at)| now.since(*at) < AGAIN);
+    pub(crate) fn should_report(&mut self, what: T, now: Moment) -> bool {
+        self.0.retain(|(_, at)| now.since(*at) < REPEAT_AFTER);
         let known = self.0.iter().any(|(told, _)| *told == what);
-        if !known && self.0.len() < MOST {
+        if !known && self.0.len() < TRACKED_MAX {
             self.0.push((what, now));
         }
         !known
@@ -32,7 +32,7 @@ impl<T: PartialEq> Told<T> {
 
     /// Returns the values that are still suppressed, the newest first.
     pub(crate) fn recent(&self, now: Moment) -> impl Iterator<Item = &T> {
-        self.0.iter().rev().filter(move |(_, at)| now.since(*at) < AGAIN).map(|(value, _)| value)
+        self.0.iter().rev().filter(move |(_, at)| now.since(*at) < REPEAT_AFTER).map(|(value, _)| value)
     }
 
     pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {

@@ -20,39 +20,42 @@ pub(crate) mod witness;
 use crate::names::{GroupId, Sequence};
 use crate::time::Moment;
 use crate::timing::Timing;
-use crate::vote::{Agreed, Seat, Vote};
+use crate::vote::{NodeIndex, QuorumRecord, Vote};
 use ballot::Ballot;
-use challenge::state::Challenges;
-use row::Row;
+use challenge::state::ChallengeState;
+use row::StoreView;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// How many sent heartbeats are remembered. This exceeds the number sent during the slowest round trip.
-const SAID_MAX: usize = 128;
+const SENT_HISTORY_MAX: usize = 128;
 /// The kernel counts address lifetimes in whole seconds, so an address may expire up to this much early.
 const ROUNDING: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Voices {
+pub(crate) struct QuorumState {
     /// The quorum record that this node follows and announces.
-    agreed: Agreed,
+    agreed: QuorumRecord,
     /// The first heartbeat that announced the current rule number.
     #[serde(default)]
     announced: Option<Sequence>,
     /// The peer's latest rule number, if the peer supports [`Rule::in_force`](crate::Rule::in_force).
     #[serde(default)]
     peer_number: Option<u64>,
-    disk: Disk,
+    disk: RulePersistence,
     /// The sequence numbers and send times of our recent heartbeats.
-    said: VecDeque<(Sequence, Moment)>,
+    #[serde(rename = "said")]
+    sent: VecDeque<(Sequence, Moment)>,
     /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
     by_node: Option<Moment>,
     by_witness: Option<Moment>,
-    contact: Contact,
-    row: Row,
+    #[serde(rename = "contact")]
+    witness: WitnessContact,
+    #[serde(rename = "row")]
+    store: StoreView,
     #[serde(default)]
-    challenges: Challenges,
+    challenges: ChallengeState,
     /// This node's vote as the third voter, in a cluster of three nodes.
     ballot: Ballot,
     /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
@@ -64,7 +67,8 @@ pub(crate) struct Voices {
     /// Groups whose service addresses are withdrawn until a voter replies. Their services keep running.
     withheld: Vec<GroupId>,
     /// Whether this node may run without quorum, because an operator forced it or all peers shut down cleanly.
-    vouched: bool,
+    #[serde(rename = "vouched")]
+    overridden: bool,
     /// Whether `vouched` is set because the last peer gave up its vote at shutdown.
     #[serde(default)]
     spared: bool,
@@ -76,15 +80,17 @@ pub(crate) struct Voices {
     /// When an operator overrode the quorum, while the override is pending. A voter that has just failed still looks
     /// present for a while.
     #[serde(default)]
-    vouching: Option<Moment>,
+    #[serde(rename = "vouching")]
+    override_requested: Option<Moment>,
     /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
-    word: Option<Vote>,
+    #[serde(rename = "word")]
+    vote: Option<Vote>,
     asks_since: Option<Moment>,
 }
 
 /// Whether the hands process has confirmed that the quorum record is on disk.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Disk {
+enum RulePersistence {
     #[default]
     Unknown,
     Writing(Moment),
@@ -93,11 +99,11 @@ enum Disk {
 
 /// The state of this node's contact with the witness.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Contact {
+struct WitnessContact {
     /// The send time of the latest request that the witness answered, whether or not it granted a lease.
     answered: Option<Moment>,
     /// The node that the witness excluded in its latest reply.
-    out: Option<Seat>,
+    out: Option<NodeIndex>,
     /// The identity of a witness daemon, if it stores write grants.
     #[serde(default)]
     mark: Option<u32>,
@@ -116,49 +122,49 @@ struct Contact {
     extended: Option<Vote>,
 }
 
-impl Voices {
-    pub(crate) fn remembered(agreed: Agreed) -> Voices {
-        Voices { agreed, ..Voices::default() }
+impl QuorumState {
+    pub(crate) fn remembered(agreed: QuorumRecord) -> QuorumState {
+        QuorumState { agreed, ..QuorumState::default() }
     }
 
-    pub(crate) fn word(&self) -> Option<Vote> {
-        self.word
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.vote
     }
 
     pub(crate) fn withholds(&self, group: GroupId) -> bool {
         self.withheld.contains(&group)
     }
 
-    pub(crate) fn note_said(&mut self, number: Sequence, now: Moment) {
-        if self.word.is_none() {
+    pub(crate) fn record_sent(&mut self, number: Sequence, now: Moment) {
+        if self.vote.is_none() {
             return;
         }
-        if self.said.len() >= SAID_MAX {
-            self.said.pop_front();
+        if self.sent.len() >= SENT_HISTORY_MAX {
+            self.sent.pop_front();
         }
-        self.said.push_back((number, now));
-        if self.word.is_some_and(|word| word.number == self.agreed.number) {
+        self.sent.push_back((number, now));
+        if self.vote.is_some_and(|word| word.number == self.agreed.number) {
             self.announced.get_or_insert(number);
         }
     }
 
     /// Forgets the sent heartbeats, because a new incarnation has new sequence numbers.
-    pub(crate) fn forget_said(&mut self) {
-        self.said.clear();
+    pub(crate) fn forget_sent(&mut self) {
+        self.sent.clear();
         // Every heartbeat of the new incarnation comes after the last isolation, so `rejoined` is not needed.
         (self.announced, self.rejoined) = (None, None);
     }
 
     /// Drops the requests that were pending when the hands process died, since they will never be answered.
     pub(crate) fn lose_hands(&mut self, now: Moment) {
-        if self.word.is_some_and(|word| word.backs_ms > 0) {
+        if self.vote.is_some_and(|word| word.withdrawal_ms > 0) {
             self.probes_lost = Some(now);
         }
-        (self.disk, self.row.asked, self.challenges.asked) = (Disk::Unknown, None, None);
+        (self.disk, self.store.asked, self.challenges.asked) = (RulePersistence::Unknown, None, None);
     }
 
-    fn said_at(&self, number: Sequence) -> Option<Moment> {
-        self.said.iter().rev().find(|(said, _)| *said == number).map(|(_, at)| *at)
+    fn sent_at(&self, number: Sequence) -> Option<Moment> {
+        self.sent.iter().rev().find(|(said, _)| *said == number).map(|(_, at)| *at)
     }
 }
 
@@ -174,11 +180,11 @@ impl Timing {
     /// The lease age at which a node requests an immediate renewal. If the timing allows, regular heartbeats renew it
     /// earlier.
     pub(crate) fn renewal(&self) -> Duration {
-        (self.keepalive() + self.suspicion()).clamp(self.lease() / 3, self.lease() * 6 / 10)
+        (self.keepalive() + self.suspicion_timeout()).clamp(self.lease() / 3, self.lease() * 6 / 10)
     }
 
     /// How quickly the witness must reply to renew a lease before it expires.
-    pub fn witness_within(&self) -> Duration {
+    pub fn witness_timeout(&self) -> Duration {
         self.lease() - self.renewal()
     }
 

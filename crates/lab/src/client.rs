@@ -2,9 +2,9 @@
 
 use crate::download::Download;
 use crate::namespace::{NETWORK, Namespace};
-use crate::prober::{LIMIT as REQUEST_TIMEOUT, PERIOD, Prober};
-use crate::stop::Stop;
-use crate::switch::{Card, Switch};
+use crate::prober::{HttpProber, LIMIT as REQUEST_TIMEOUT, PERIOD};
+use crate::stop::StopSignal;
+use crate::switch::{LabInterface, LabSwitch};
 use anyhow::Result;
 use std::net::IpAddr;
 use std::path::Path;
@@ -14,40 +14,45 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 
 /// A network namespace with one interface on the switch.
 #[derive(Debug)]
-pub struct Client {
+pub struct LabClient {
     namespace: Namespace,
 }
 
-impl Client {
-    pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Client> {
+impl LabClient {
+    pub(crate) fn new(stop: &StopSignal, switch: &LabSwitch, address: &str, directory: &Path) -> Result<LabClient> {
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &directory.join("client.log"))?;
-        switch.connect(&namespace, &Card::new("eth0"))?;
-        card_up(&namespace, address)?;
-        Ok(Client { namespace })
+        switch.connect(&namespace, &LabInterface::new("eth0"))?;
+        interface_up(&namespace, address)?;
+        Ok(LabClient { namespace })
     }
 
     /// Requests `http://address/` every 10 ms until the prober is dropped.
     ///
     /// # Errors
     /// The client's network cannot be entered.
-    pub fn probe(&self, address: impl Into<IpAddr>) -> Result<Prober> {
+    pub fn probe(&self, address: impl Into<IpAddr>) -> Result<HttpProber> {
         self.probe_every(address, PERIOD)
     }
 
-    /// Like [`Client::probe`], with a custom interval.
+    /// Like [`LabClient::probe`], with a custom interval.
     ///
     /// # Errors
     /// The client's network cannot be entered.
-    pub fn probe_every(&self, address: impl Into<IpAddr>, period: Duration) -> Result<Prober> {
-        Prober::start(&self.namespace, address.into(), period, REQUEST_TIMEOUT)
+    pub fn probe_every(&self, address: impl Into<IpAddr>, period: Duration) -> Result<HttpProber> {
+        HttpProber::start(&self.namespace, address.into(), period, REQUEST_TIMEOUT)
     }
 
-    /// Like [`Client::probe_every`], with `limit` as the timeout of each request.
+    /// Like [`LabClient::probe_every`], with `limit` as the timeout of each request.
     ///
     /// # Errors
     /// The client's network cannot be entered.
-    pub fn probe_patiently(&self, address: impl Into<IpAddr>, period: Duration, limit: Duration) -> Result<Prober> {
-        Prober::start(&self.namespace, address.into(), period, limit)
+    pub fn probe_with_timeout(
+        &self,
+        address: impl Into<IpAddr>,
+        period: Duration,
+        limit: Duration,
+    ) -> Result<HttpProber> {
+        HttpProber::start(&self.namespace, address.into(), period, limit)
     }
 
     /// Starts a download that is throttled until [`Download::finish`] is called.
@@ -82,7 +87,7 @@ impl Client {
 }
 
 /// Assigns the address to eth0 and brings the interface up.
-pub(crate) fn card_up(machine: &Namespace, address: &str) -> Result<()> {
+pub(crate) fn interface_up(machine: &Namespace, address: &str) -> Result<()> {
     machine.run(&["ip", "address", "add", address, "broadcast", "+", "dev", "eth0"], LIMIT)?.ok("ip address add")?;
     machine.run(&["ip", "link", "set", "eth0", "up"], LIMIT)?.ok("ip link set eth0 up")?;
     Ok(())

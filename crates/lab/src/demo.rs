@@ -1,7 +1,7 @@
 //! `systole demo`: runs the tutorial's two-node cluster on this host, injects failures and measures each outage. This
 //! module defines the order of the steps.
 
-use crate::{Pair, Stop};
+use crate::{LabPair, StopSignal};
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,12 +14,12 @@ mod services;
 mod silence;
 mod steps;
 
-use report::Report;
+use report::DemoReport;
 
 /// The deadtime in the tutorial's ha.cf.
 const DEADTIME: Duration = Duration::from_secs(10);
 /// The timeout of a wait. It covers initdead, a cold boot and a slow host.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The command-line options of the demo.
 #[derive(Debug, Clone)]
@@ -30,12 +30,12 @@ pub struct DemoOptions {
     pub program: PathBuf,
 }
 
-type Step = fn(&mut Pair, &mut Report) -> Result<()>;
+type DemoStep = fn(&mut LabPair, &mut DemoReport) -> Result<()>;
 
 /// The cluster that runs a step. One follows the tutorial from the start; slow, independent steps run in parallel on
 /// clusters of their own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum DemoCluster {
     Tutorial,
     Power,
     Kill,
@@ -45,40 +45,44 @@ enum Place {
 }
 
 /// The steps, in the order in which they are printed.
-const STEPS: &[(Place, &str, Step)] = &[
+const STEPS: &[(DemoCluster, &str, DemoStep)] = &[
     (
-        Place::Tutorial,
+        DemoCluster::Tutorial,
         "Test the serial link: \"echo test > /dev/ttyS0\" on one node, \"cat < /dev/ttyS0\" on the other",
         steps::serial,
     ),
     (
-        Place::Tutorial,
+        DemoCluster::Tutorial,
         "Run `systole check --fix` on an example configuration that contains typical mistakes",
         files::step,
     ),
-    (Place::Tutorial, "Start Systole on both nodes", steps::start),
-    (Place::Tutorial, "Check that Apache runs only on the active node", steps::absent),
-    (Place::Tutorial, "Check that the active node serves http://192.168.1.236/", steps::page),
-    (Place::Tutorial, "Unplug the active node's network cable, then plug it back in", steps::cable),
-    (Place::Power, "Cut the active node's power, then boot it again", steps::power),
-    (Place::Power, "Cut the active node's power without a serial link, as on virtual machines", steps::pulse),
-    (Place::Kill, "Kill the daemon on the active node (kill -9)", steps::kill),
-    (Place::Kill, "Kill all Apache processes on the active node (kill -9)", services::killed),
-    (Place::Hang, "Freeze Apache on the active node (kill -STOP)", services::hung),
-    (Place::Stop, "Freeze the daemon on the active node (kill -STOP), then resume it", silence::stopped),
+    (DemoCluster::Tutorial, "Start Systole on both nodes", steps::start),
+    (DemoCluster::Tutorial, "Check that Apache runs only on the active node", steps::absent),
+    (DemoCluster::Tutorial, "Check that the active node serves http://192.168.1.236/", steps::page),
+    (DemoCluster::Tutorial, "Unplug the active node's network cable, then plug it back in", steps::cable),
+    (DemoCluster::Power, "Cut the active node's power, then boot it again", steps::power),
     (
-        Place::Filter,
+        DemoCluster::Power,
+        "Cut the active node's power without a serial link, as on virtual machines",
+        steps::power_without_serial,
+    ),
+    (DemoCluster::Kill, "Kill the daemon on the active node (kill -9)", steps::kill),
+    (DemoCluster::Kill, "Kill all Apache processes on the active node (kill -9)", services::killed),
+    (DemoCluster::Hang, "Freeze Apache on the active node (kill -STOP)", services::hung),
+    (DemoCluster::Stop, "Freeze the daemon on the active node (kill -STOP), then resume it", silence::stopped),
+    (
+        DemoCluster::Filter,
         "Block all heartbeats with a firewall rule and unplug the serial link, while both nodes stay up",
         silence::filtered,
     ),
-    (Place::Tutorial, "Shut down the daemon on the active node cleanly", steps::stop),
+    (DemoCluster::Tutorial, "Shut down the daemon on the active node cleanly", steps::stop),
 ];
 
 /// Runs the demo, prints its report and cleans up. Returns whether every step passed.
 ///
 /// # Errors
 /// Interrupted, or the two machines could not be set up at all.
-pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
+pub fn demo(options: &DemoOptions, stop: &StopSignal) -> Result<bool> {
     for (program, package) in [("apache2", "apache2"), ("nft", "nftables")] {
         if !Path::new("/usr/sbin").join(program).exists() {
             bail!(
@@ -86,18 +90,20 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
             );
         }
     }
-    let mut report = Report::new(stop);
-    report.say("Two machines are being created on this host: nico.test.local (active) and dracofeu (standby).");
-    report
-        .say("They run in namespaces, joined by a switch and a serial link. A client requests a web page every 10 ms.");
-    report.say("Five more clusters run the slow steps in parallel.");
-    let mut pair = Pair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;
+    let mut report = DemoReport::new(stop);
+    report.print("Two machines are being created on this host: nico.test.local (active) and dracofeu (standby).");
+    report.print(
+        "They run in namespaces, joined by a switch and a serial link. A client requests a web page every 10 ms.",
+    );
+    report.print("Five more clusters run the slow steps in parallel.");
+    let mut pair = LabPair::of_tutorial(stop, &options.program).context("cannot set up the demo cluster")?;
     std::thread::scope(|scope| {
-        let others = [Place::Power, Place::Kill, Place::Hang, Place::Stop, Place::Filter].map(|place| {
-            let mut report = report.beside();
-            scope.spawn(move || elsewhere(place, options, stop, &mut report).map(|()| report))
-        });
-        let followed = follow(Place::Tutorial, &mut pair, &mut report);
+        let others = [DemoCluster::Power, DemoCluster::Kill, DemoCluster::Hang, DemoCluster::Stop, DemoCluster::Filter]
+            .map(|place| {
+                let mut report = report.parallel();
+                scope.spawn(move || run_on_new_cluster(place, options, stop, &mut report).map(|()| report))
+            });
+        let followed = run_steps(DemoCluster::Tutorial, &mut pair, &mut report);
         for other in others {
             report.add(other.join().unwrap_or_else(|_| bail!("the thread of a demo cluster panicked"))?);
         }
@@ -111,22 +117,27 @@ pub fn demo(options: &DemoOptions, stop: &Stop) -> Result<bool> {
 }
 
 /// Sets up a separate cluster and runs its steps.
-fn elsewhere(place: Place, options: &DemoOptions, stop: &Stop, report: &mut Report) -> Result<()> {
-    let mut pair = Pair::of_tutorial(stop, &options.program).context("cannot set up an additional demo cluster")?;
-    follow(place, &mut pair, report)
+fn run_on_new_cluster(
+    place: DemoCluster,
+    options: &DemoOptions,
+    stop: &StopSignal,
+    report: &mut DemoReport,
+) -> Result<()> {
+    let mut pair = LabPair::of_tutorial(stop, &options.program).context("cannot set up an additional demo cluster")?;
+    run_steps(place, &mut pair, report)
 }
 
 /// Starts an additional cluster silently. The tutorial's cluster reports the same steps.
-fn prepared(place: Place, pair: &mut Pair, report: &Report) -> Result<()> {
-    if place == Place::Tutorial || pair.alpha.daemon.is_some() {
+fn prepared(place: DemoCluster, pair: &mut LabPair, report: &DemoReport) -> Result<()> {
+    if place == DemoCluster::Tutorial || pair.alpha.daemon.is_some() {
         return Ok(());
     }
     files::prepare(pair)?;
-    steps::start(pair, &mut report.unheard())
+    steps::start(pair, &mut report.silent())
 }
 
 /// Runs one cluster's steps in order, and stops at the first that aborts.
-fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
+fn run_steps(place: DemoCluster, pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let mut steps = (1..).zip(STEPS).filter(|(_, (at, ..))| *at == place);
     while let Some((number, (_, title, step))) = steps.next() {
         report.begin(number, title);
@@ -140,7 +151,7 @@ fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
         }
         let left: Vec<usize> = if ended.is_err() { steps.by_ref().map(|(number, _)| number).collect() } else { vec![] };
         if !left.is_empty() {
-            report.say("The remaining steps on this cluster were skipped, because they depend on this one.");
+            report.print("The remaining steps on this cluster were skipped, because they depend on this one.");
         }
         report.end(number);
         left.into_iter().for_each(|number| report.end(number));
@@ -149,18 +160,18 @@ fn follow(place: Place, pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Restarts the cluster, prints how to explore it, and waits for a signal.
-fn keep(pair: &mut Pair, report: &mut Report) -> Result<()> {
-    report.say("");
-    report.say("Restarting the cluster and leaving it running.");
+fn keep(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
+    report.print("");
+    report.print("Restarting the cluster and leaving it running.");
     pair.start_what_is_down()?;
     if let Err(error) = pair.home(report) {
         pair.stop().check()?;
-        report.say(&format!("The cluster did not start: {error:#}"));
+        report.print(&format!("The cluster did not start: {error:#}"));
     }
     for line in pair.how_to_play() {
-        report.say(&line);
+        report.print(&line);
     }
     pair.stop().wait();
-    report.say("Cleaning up.");
+    report.print("Cleaning up.");
     Ok(())
 }

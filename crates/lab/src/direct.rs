@@ -1,9 +1,9 @@
 //! A direct Ethernet cable between two machines. Each has carrier while the cable is plugged in and the other has
 //! power.
 
-use crate::lab::Room;
+use crate::lab::LabResources;
 use crate::namespace::Namespace;
-use crate::switch::{Card, Port};
+use crate::switch::{LabInterface, SwitchPort};
 use anyhow::{Context, Result};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,14 +16,14 @@ const LIMIT: Duration = Duration::from_secs(20);
 /// A direct cable, emulated by a two-port bridge whose ports go up and down together. It is removed with the lab.
 #[derive(Debug)]
 pub struct DirectCable {
-    room: Arc<Room>,
+    room: Arc<LabResources>,
     bridge: &'static str,
-    state: Mutex<State>,
+    state: Mutex<DirectCableState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    ports: [Option<Port>; 2],
+struct DirectCableState {
+    ports: [Option<SwitchPort>; 2],
     pulled: bool,
 }
 
@@ -32,12 +32,12 @@ struct State {
 pub struct DirectEnd {
     cable: Arc<DirectCable>,
     index: usize,
-    card: Card,
+    card: LabInterface,
     address: String,
 }
 
 impl DirectCable {
-    pub(crate) fn new(room: Arc<Room>) -> Result<Arc<DirectCable>> {
+    pub(crate) fn new(room: Arc<LabResources>) -> Result<Arc<DirectCable>> {
         let bridge = "direct";
         let make =
             "ip link add direct type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set direct up";
@@ -47,7 +47,7 @@ impl DirectCable {
 
     /// Returns end 0 or 1 of the cable. `address` includes the prefix length.
     pub fn end(self: &Arc<DirectCable>, index: usize, address: &str) -> DirectEnd {
-        DirectEnd { cable: Arc::clone(self), index, card: Card::new(CARD), address: address.to_owned() }
+        DirectEnd { cable: Arc::clone(self), index, card: LabInterface::new(CARD), address: address.to_owned() }
     }
 
     /// Unplugs or reconnects the cable.
@@ -57,14 +57,14 @@ impl DirectCable {
     pub fn pull(&self, pulled: bool) -> Result<()> {
         let mut state = self.lock();
         state.pulled = pulled;
-        self.light(&state)
+        self.update_carrier(&state)
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, DirectCableState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn light(&self, state: &State) -> Result<()> {
+    fn update_carrier(&self, state: &DirectCableState) -> Result<()> {
         let on = !state.pulled && state.ports.iter().all(Option::is_some);
         for port in state.ports.iter().flatten() {
             if on { self.room.switch.plug(port)? } else { self.room.switch.unplug(port)? }
@@ -84,20 +84,20 @@ impl DirectEnd {
         {
             machine.run(&[&["ip"][..], words].concat(), LIMIT)?.ok("configuring the direct cable's interface")?;
         }
-        self.cable.light(&state)
+        self.cable.update_carrier(&state)
     }
 
     /// Drops the machine's traffic, while the peer still has carrier.
-    pub(crate) fn hush(&self) -> Result<()> {
+    pub(crate) fn drop_traffic(&self) -> Result<()> {
         let state = self.cable.lock();
         state.ports.get(self.index).into_iter().flatten().try_for_each(|port| self.cable.room.switch.silence(port))
     }
 
     /// Removes the port of a machine that has lost power, so that the peer loses carrier.
-    pub(crate) fn go_dark(&self) -> Result<()> {
+    pub(crate) fn power_off(&self) -> Result<()> {
         let mut state = self.cable.lock();
         let Some(port) = state.ports.get_mut(self.index).and_then(Option::take) else { return Ok(()) };
-        self.cable.light(&state)?;
+        self.cable.update_carrier(&state)?;
         self.cable.room.switch.remove(&port)
     }
 }

@@ -22,19 +22,19 @@ const SILENCE: Duration = Duration::from_secs(20);
 /// A download under way.
 #[derive(Debug)]
 pub struct Download {
-    shared: Arc<Shared>,
+    shared: Arc<DownloadState>,
     thread: JoinHandle<Result<Vec<u8>>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct DownloadState {
     got: AtomicUsize,
     hurry: AtomicBool,
 }
 
 impl Download {
     pub(crate) fn start(client: &Namespace, address: IpAddr, path: &str) -> Result<Download> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(DownloadState::default());
         let (worker, network) = (Arc::clone(&shared), File::open(client.path("net"))?);
         let request = format!("GET {path} HTTP/1.0\r\nHost: cluster\r\n\r\n");
         let thread = std::thread::Builder::new().name("download".into()).spawn(move || {
@@ -59,7 +59,7 @@ impl Download {
     }
 }
 
-impl Shared {
+impl DownloadState {
     fn run(&self, target: SocketAddr, request: &str) -> Result<Vec<u8>> {
         let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
         let socket = socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;

@@ -16,57 +16,57 @@ use std::time::{Duration, Instant};
 
 /// Monitors one address on any number of machines, until dropped.
 #[derive(Debug)]
-pub struct Holders {
-    inner: Arc<Inner>,
+pub struct AddressMonitor {
+    inner: Arc<AddressMonitorState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct AddressMonitorState {
     address: Ipv4Addr,
     crowd: BTreeSet<Ipv4Addr>,
-    book: Mutex<Book>,
+    book: Mutex<AddressEvents>,
     wake: OwnedFd,
     asleep: OwnedFd,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct AddressEvents {
     sockets: BTreeMap<String, Arc<OwnedFd>>,
     events: Vec<(Instant, String, bool)>,
     /// For each machine, the additional addresses that are up, and when each was added.
-    crowds: BTreeMap<String, Crowd>,
+    crowds: BTreeMap<String, ExtraAddresses>,
     trouble: Option<String>,
     ending: bool,
 }
 
 #[derive(Debug, Default)]
-struct Crowd {
+struct ExtraAddresses {
     up: BTreeMap<Ipv4Addr, Instant>,
 }
 
-impl Holders {
+impl AddressMonitor {
     /// Creates a monitor for `address`.
     ///
     /// # Errors
     /// The pipe or thread cannot be created.
-    pub fn new(address: Ipv4Addr) -> Result<Holders> {
-        Holders::with_crowd(address, BTreeSet::new())
+    pub fn new(address: Ipv4Addr) -> Result<AddressMonitor> {
+        AddressMonitor::with_extra_addresses(address, BTreeSet::new())
     }
 
     /// Monitors `address`, and also records when the additional addresses in `crowd` are added.
     ///
     /// # Errors
     /// The pipe or thread cannot be created.
-    pub fn with_crowd(address: Ipv4Addr, crowd: BTreeSet<Ipv4Addr>) -> Result<Holders> {
+    pub fn with_extra_addresses(address: Ipv4Addr, crowd: BTreeSet<Ipv4Addr>) -> Result<AddressMonitor> {
         let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        let inner = Arc::new(Inner { address, crowd, book: Mutex::default(), wake, asleep });
+        let inner = Arc::new(AddressMonitorState { address, crowd, book: Mutex::default(), wake, asleep });
         let worker = Arc::clone(&inner);
         let thread = std::thread::Builder::new().name("holders".into()).spawn(move || {
-            instrument::goes_first();
+            instrument::raise_thread_priority();
             worker.run();
         })?;
-        Ok(Holders { inner, thread: Some(thread) })
+        Ok(AddressMonitor { inner, thread: Some(thread) })
     }
 
     /// Starts monitoring a machine, which must not have the address yet.
@@ -106,7 +106,7 @@ impl Holders {
     ///
     /// # Errors
     /// Events were lost.
-    pub fn two_at_once(&self, from: Instant, until: Instant) -> Result<Duration> {
+    pub fn split_brain_time(&self, from: Instant, until: Instant) -> Result<Duration> {
         Ok(overlap(&self.events()?, from, until))
     }
 
@@ -137,7 +137,7 @@ impl Holders {
     ///
     /// # Errors
     /// Events were lost.
-    pub fn crowd_up(&self, machine: &str) -> Result<Option<(Instant, Instant)>> {
+    pub fn extra_addresses_up(&self, machine: &str) -> Result<Option<(Instant, Instant)>> {
         self.events()?;
         let book = self.inner.book();
         let all = book.crowds.get(machine).filter(|crowd| crowd.up.len() == self.inner.crowd.len());
@@ -155,7 +155,7 @@ impl Holders {
     }
 }
 
-impl Drop for Holders {
+impl Drop for AddressMonitor {
     fn drop(&mut self) {
         self.inner.book().ending = true;
         self.inner.nudge();
@@ -165,8 +165,8 @@ impl Drop for Holders {
     }
 }
 
-impl Inner {
-    fn book(&self) -> MutexGuard<'_, Book> {
+impl AddressMonitorState {
+    fn book(&self) -> MutexGuard<'_, AddressEvents> {
         // A panic in another thread leaves the recorded events valid.
         self.book.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -208,8 +208,8 @@ impl Inner {
         }
     }
 
-    fn read_each(&self, book: &mut Book, at: Instant) {
-        let Book { sockets, events, crowds, trouble, .. } = book;
+    fn read_each(&self, book: &mut AddressEvents, at: Instant) {
+        let AddressEvents { sockets, events, crowds, trouble, .. } = book;
         for (machine, socket) in sockets.iter() {
             match read_changes(socket) {
                 Ok(changes) => {

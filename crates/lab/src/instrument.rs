@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 /// Raises the calling thread's priority above that of the daemons. If this is not permitted, measurements are merely
 /// noisier.
-pub fn goes_first() {
+pub fn raise_thread_priority() {
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let mut chrt = Command::new("chrt");
     chrt.args(["--reset-on-fork", "--fifo", "--pid", "60", &thread]);

@@ -1,14 +1,14 @@
 //! A lab: a temporary directory, a switch, and the machines connected to it. Several labs can run in parallel.
 
-use crate::client::Client;
+use crate::client::LabClient;
 use crate::direct::DirectCable;
-use crate::namespace::found;
-use crate::node::{Machine, Node};
-use crate::process::Finished;
-use crate::scratch::Scratch;
-use crate::stop::Stop;
-use crate::stranger::Stranger;
-use crate::switch::Switch;
+use crate::namespace::find_program;
+use crate::node::{LabNode, MachineSpec};
+use crate::process::LabOutput;
+use crate::scratch::LabDirectory;
+use crate::stop::StopSignal;
+use crate::stranger::RogueHost;
+use crate::switch::LabSwitch;
 use anyhow::{Result, bail};
 use std::path::Path;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use std::sync::Arc;
 /// A handle to a lab. The lab is removed when its last handle and machine are dropped.
 #[derive(Debug, Clone)]
 pub struct Lab {
-    room: Arc<Room>,
+    room: Arc<LabResources>,
 }
 
 /// The state shared by all machines of a lab.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct LabResources {
     // Dropped in this order: the directory last, when nothing writes into it any more.
-    pub(crate) switch: Switch,
-    pub(crate) stop: Stop,
-    pub(crate) scratch: Scratch,
+    pub(crate) switch: LabSwitch,
+    pub(crate) stop: StopSignal,
+    pub(crate) scratch: LabDirectory,
 }
 
 impl Lab {
@@ -33,19 +33,19 @@ impl Lab {
     ///
     /// # Errors
     /// Not root, or a program is missing; the message says which.
-    pub fn new(stop: &Stop) -> Result<Lab> {
+    pub fn new(stop: &StopSignal) -> Result<Lab> {
         if !rustix::process::geteuid().is_root() {
             bail!("creating namespaces, interfaces and mounts requires root; run this with sudo");
         }
         for program in ["unshare", "nsenter", "ip", "bash", "mount", "pivot_root", "timeout"] {
-            if !found(program).is_absolute() {
+            if !find_program(program).is_absolute() {
                 bail!("the program {program} is missing: apt-get install util-linux iproute2 bash mount coreutils");
             }
         }
-        let scratch = Scratch::new()?;
+        let scratch = LabDirectory::new()?;
         std::fs::create_dir(scratch.path().join("logs"))?;
-        let switch = Switch::new(stop, &scratch.path().join("logs"))?;
-        Ok(Lab { room: Arc::new(Room { switch, stop: stop.clone(), scratch }) })
+        let switch = LabSwitch::new(stop, &scratch.path().join("logs"))?;
+        Ok(Lab { room: Arc::new(LabResources { switch, stop: stop.clone(), scratch }) })
     }
 
     /// Returns the lab's directory. Its `logs` subdirectory has the output of every program.
@@ -54,7 +54,7 @@ impl Lab {
     }
 
     /// The handle that ends every wait in this lab.
-    pub fn stop(&self) -> &Stop {
+    pub fn stop(&self) -> &StopSignal {
         &self.room.stop
     }
 
@@ -67,7 +67,7 @@ impl Lab {
     ///
     /// # Errors
     /// The program cannot be started, or times out. A non-zero exit status is not an error.
-    pub fn on_switch(&self, words: &[&str]) -> Result<Finished> {
+    pub fn on_switch(&self, words: &[&str]) -> Result<LabOutput> {
         self.room.switch.run(words)
     }
 
@@ -75,16 +75,16 @@ impl Lab {
     ///
     /// # Errors
     /// Its disk cannot be made, or the name is taken.
-    pub fn machine(&self, machine: Machine) -> Result<Node> {
-        Node::new(Arc::clone(&self.room), machine)
+    pub fn machine(&self, machine: MachineSpec) -> Result<LabNode> {
+        LabNode::new(Arc::clone(&self.room), machine)
     }
 
     /// A client at `address` (with prefix length).
     ///
     /// # Errors
     /// The namespaces cannot be made.
-    pub fn client(&self, address: &str) -> Result<Client> {
-        Client::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
+    pub fn client(&self, address: &str) -> Result<LabClient> {
+        LabClient::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
     }
 
     /// Creates an unconnected direct Ethernet cable. A lab can have only one.
@@ -99,7 +99,7 @@ impl Lab {
     ///
     /// # Errors
     /// The namespaces cannot be made.
-    pub fn stranger(&self, address: &str) -> Result<Stranger> {
-        Stranger::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
+    pub fn rogue_host(&self, address: &str) -> Result<RogueHost> {
+        RogueHost::new(&self.room.stop, &self.room.switch, address, &self.directory().join("logs"))
     }
 }

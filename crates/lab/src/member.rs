@@ -1,22 +1,22 @@
 //! A machine with a Systole daemon on it.
 
-use crate::{Finished, Logs, Node, Process, last_lines};
+use crate::{LabNode, LabOutput, LabProcess, Logs, last_lines};
 use anyhow::{Context, Result, ensure};
 
 const LOG: &str = "systoled";
 
 /// A machine and its daemon.
 #[derive(Debug)]
-pub struct Member {
+pub struct DaemonNode {
     /// The most recently started daemon, which may have exited. Dropped before the machine.
-    pub daemon: Option<Process>,
-    pub node: Node,
+    pub daemon: Option<LabProcess>,
+    pub node: LabNode,
 }
 
-impl Member {
+impl DaemonNode {
     /// Wraps a machine that has no daemon yet.
-    pub fn new(node: Node) -> Member {
-        Member { daemon: None, node }
+    pub fn new(node: LabNode) -> DaemonNode {
+        DaemonNode { daemon: None, node }
     }
 
     /// Returns the host name.
@@ -37,7 +37,7 @@ impl Member {
     ///
     /// # Errors
     /// None was started, or it has ended.
-    pub fn alive(&self) -> Result<&Process> {
+    pub fn alive(&self) -> Result<&LabProcess> {
         let daemon = self.daemon.as_ref().with_context(|| format!("no daemon was started on {}", self.name()))?;
         ensure!(daemon.running(), "the daemon on {} exited unexpectedly", self.name());
         Ok(daemon)
@@ -46,19 +46,19 @@ impl Member {
     /// Runs `systole` with these arguments.
     ///
     /// # Errors
-    /// As [`Node::run`].
-    pub fn command(&self, words: &[&str]) -> Result<Finished> {
+    /// As [`LabNode::run`].
+    pub fn command(&self, words: &[&str]) -> Result<LabOutput> {
         self.node.run(&[&["systole"], words].concat())
     }
 
     /// Returns the output of all daemons that have run on this machine.
-    pub fn said(&self) -> String {
+    pub fn daemon_log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.node.log(LOG)).unwrap_or_default()).into_owned()
     }
 }
 
-impl Logs for Member {
+impl Logs for DaemonNode {
     fn logs(&self) -> String {
-        format!("--- {}\n{}\n", self.name(), last_lines(&self.said(), 25))
+        format!("--- {}\n{}\n", self.name(), last_lines(&self.daemon_log(), 25))
     }
 }

@@ -1,6 +1,6 @@
 //! MinIO, an S3 server that checks signatures, for tests of an object store as the witness.
 
-use crate::{Stop, skip};
+use crate::{StopSignal, skip};
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -43,7 +43,7 @@ impl Minio {
         command.envs([("MINIO_ROOT_USER", user), ("MINIO_ROOT_PASSWORD", password), ("HOME", "/dev/shm")]);
         let server = command.envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]).spawn()?;
         let minio = Minio { server, network };
-        let made = Stop::new()?.until(Duration::from_secs(120), || {
+        let made = StopSignal::new()?.until(Duration::from_secs(120), || {
             std::thread::sleep(Duration::from_millis(200));
             Ok(minio.request("PUT", "shop", "").ok())
         });

@@ -1,8 +1,8 @@
 //! A set of Linux namespaces that cannot outlive this process. Only one child process keeps them alive; there is no
 //! entry in /run/netns and no mount on the host.
 
-use crate::process::{Finished, Process, end, exited, finish, pidfd};
-use crate::stop::Stop;
+use crate::process::{LabOutput, LabProcess, end, exited, finish, pidfd};
+use crate::stop::StopSignal;
 use anyhow::{Context, Result, bail};
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::process::{Signal, pidfd_send_signal};
@@ -31,7 +31,7 @@ pub struct Namespace {
     first: OwnedFd,
     pid: u32,
     enter: &'static [&'static str],
-    stop: Stop,
+    stop: StopSignal,
 }
 
 /// The unshare and nsenter options for a network namespace only.
@@ -45,14 +45,14 @@ impl Namespace {
     /// # Errors
     /// The caller is not root, or the script fails. The error includes the script's output.
     pub fn start(
-        stop: &Stop,
+        stop: &StopSignal,
         kinds: &'static [&'static str],
         script: &str,
         arguments: &[&str],
         log: &Path,
     ) -> Result<Namespace> {
         let file = File::options().create(true).append(true).open(log)?;
-        let mut command = Command::new(found("unshare"));
+        let mut command = Command::new(find_program("unshare"));
         command.args(kinds).args(["--fork", "--kill-child", "--", "bash", "-c"]);
         command.arg(format!("{PROLOGUE}{script}{EPILOGUE}")).arg("lab").args(arguments);
         command.env_clear().env("PATH", PATH).env("LC_ALL", "C");
@@ -76,7 +76,7 @@ impl Namespace {
     }
 
     fn command(&self, words: &[&str]) -> Command {
-        let mut command = Command::new(found("nsenter"));
+        let mut command = Command::new(find_program("nsenter"));
         command.arg(format!("--target={}", self.pid)).args(self.enter).arg("--").args(words);
         command.env_clear().env("PATH", PATH).env("HOME", "/root").env("LC_ALL", "C.UTF-8");
         command
@@ -86,7 +86,7 @@ impl Namespace {
     ///
     /// # Errors
     /// The program cannot be started, or times out. A non-zero exit status is not an error.
-    pub fn run(&self, words: &[&str], limit: Duration) -> Result<Finished> {
+    pub fn run(&self, words: &[&str], limit: Duration) -> Result<LabOutput> {
         // Apply the timeout inside too, because nsenter's child would outlive nsenter.
         let seconds = format!("{}", limit.as_secs().max(1));
         let all: Vec<&str> = ["timeout", "-k1", &seconds].iter().chain(words).copied().collect();
@@ -101,8 +101,8 @@ impl Namespace {
     ///
     /// # Errors
     /// It cannot be started.
-    pub fn spawn(&self, words: &[&str], log: &Path) -> Result<Process> {
-        Process::start(&self.stop, self.command(words), log)
+    pub fn spawn(&self, words: &[&str], log: &Path) -> Result<LabProcess> {
+        LabProcess::start(&self.stop, self.command(words), log)
     }
 
     /// Path of one namespace, by which it can be entered.
@@ -129,7 +129,7 @@ impl Namespace {
     pub fn kill(&mut self) {
         let _ = pidfd_send_signal(&self.first, Signal::KILL);
         // This takes milliseconds; the timeout only prevents a hang.
-        let never = Stop::new();
+        let never = StopSignal::new();
         if let Ok(never) = never {
             let _ = exited(&never, &self.outer, Duration::from_secs(10));
         }
@@ -145,7 +145,7 @@ impl Drop for Namespace {
 
 /// Resolves a program to its full path. Spawning by name with a custom PATH needs a `fork`, which copies the page
 /// tables of the whole test program; spawning by path does not.
-pub(crate) fn found(program: &str) -> PathBuf {
+pub(crate) fn find_program(program: &str) -> PathBuf {
     let places = PATH.split(':').map(|directory| Path::new(directory).join(program));
     places.into_iter().find(|path| path.exists()).unwrap_or_else(|| program.into())
 }
@@ -157,7 +157,7 @@ pub fn enter_network(network: &File) -> Result<()> {
 }
 
 /// Reads the ready line of the first process. Empty if it exited without printing one.
-fn first_line(stop: &Stop, outer: &mut Child) -> Result<String> {
+fn first_line(stop: &StopSignal, outer: &mut Child) -> Result<String> {
     let mut pipe = outer.stdout.take().context("no pipe from the new namespace")?;
     let mut line = String::new();
     let mut buffer = [0u8; 64];

@@ -16,7 +16,7 @@ const ATTRIBUTE_LOCAL: u16 = 2;
 
 /// The addition or removal of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Change {
+pub struct LabAddressChange {
     pub address: Ipv4Addr,
     pub present: bool,
     /// The time at which the event was read, which may be later than the change.
@@ -40,7 +40,7 @@ pub fn address_events() -> Result<OwnedFd> {
 ///
 /// # Errors
 /// Events were lost, so the address history is incomplete.
-pub fn read_changes(socket: &OwnedFd) -> Result<Vec<Change>> {
+pub fn read_changes(socket: &OwnedFd) -> Result<Vec<LabAddressChange>> {
     let mut all = Vec::new();
     let mut buffer = vec![0u8; 1 << 16];
     loop {
@@ -54,7 +54,7 @@ pub fn read_changes(socket: &OwnedFd) -> Result<Vec<Change>> {
 }
 
 /// Parses one datagram, skipping other message types and truncated messages.
-fn parse(mut bytes: &[u8], read: Instant) -> Vec<Change> {
+fn parse(mut bytes: &[u8], read: Instant) -> Vec<LabAddressChange> {
     let mut changes = Vec::new();
     while let (Some(length), Some(kind)) = (u32_at(bytes, 0), u16_at(bytes, 4)) {
         let length = length as usize;
@@ -62,7 +62,7 @@ fn parse(mut bytes: &[u8], read: Instant) -> Vec<Change> {
         if matches!(kind, NEW_ADDRESS | DELETED_ADDRESS)
             && let Some(address) = local_address(message.get(8..).unwrap_or_default())
         {
-            changes.push(Change { address, present: kind == NEW_ADDRESS, read });
+            changes.push(LabAddressChange { address, present: kind == NEW_ADDRESS, read });
         }
         bytes = bytes.get(aligned(length)..).unwrap_or_default();
     }

@@ -1,14 +1,14 @@
 //! A lab machine: namespaces, a disk that survives a power failure, a network interface and a serial port.
 
-use crate::client::{LIMIT, card_up};
+use crate::client::{LIMIT, interface_up};
 use crate::direct::DirectEnd;
-use crate::holders::Holders;
-use crate::lab::Room;
+use crate::holders::AddressMonitor;
+use crate::lab::LabResources;
 use crate::namespace::{MACHINE, Namespace};
 use crate::nullmodem::SerialEnd;
-use crate::process::{Finished, Process};
-use crate::stranger::Ear;
-use crate::switch::{Card, Port};
+use crate::process::{LabOutput, LabProcess};
+use crate::stranger::PacketCapture;
+use crate::switch::{LabInterface, SwitchPort};
 use anyhow::{Context, Result, bail};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 mod disk;
 mod seen;
 
-pub use seen::Seen;
+pub use seen::LabProcessInfo;
 
 /// The specification of a machine.
 #[derive(Debug, Clone)]
-pub struct Machine {
+pub struct MachineSpec {
     /// Host name, `uname -n`.
     pub name: String,
     /// Address of eth0 with prefix length.
@@ -35,27 +35,27 @@ pub struct Machine {
 
 /// A machine. Switched off and gone when dropped.
 #[derive(Debug)]
-pub struct Node {
-    running: Option<Running>,
-    machine: Machine,
-    card: Card,
+pub struct LabNode {
+    running: Option<PoweredNode>,
+    machine: MachineSpec,
+    card: LabInterface,
     plugged: bool,
-    watch: Vec<Arc<Holders>>,
+    watch: Vec<Arc<AddressMonitor>>,
     direct: Option<DirectEnd>,
     router: Option<String>,
-    room: Arc<Room>,
+    room: Arc<LabResources>,
 }
 
 #[derive(Debug)]
-struct Running {
+struct PoweredNode {
     namespace: Namespace,
-    port: Port,
+    port: SwitchPort,
 }
 
-impl Node {
-    pub(crate) fn new(room: Arc<Room>, machine: Machine) -> Result<Node> {
-        let (card, watch) = (Card::new("eth0"), Vec::new());
-        let node = Node { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
+impl LabNode {
+    pub(crate) fn new(room: Arc<LabResources>, machine: MachineSpec) -> Result<LabNode> {
+        let (card, watch) = (LabInterface::new("eth0"), Vec::new());
+        let node = LabNode { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
         disk::format(&node.base(), node.name())
             .with_context(|| format!("cannot create the disk of {}", node.name()))?;
         Ok(node)
@@ -94,7 +94,7 @@ impl Node {
     ///
     /// # Errors
     /// Its network cannot be entered.
-    pub fn watched_by(&mut self, holders: &Arc<Holders>) -> Result<()> {
+    pub fn watched_by(&mut self, holders: &Arc<AddressMonitor>) -> Result<()> {
         self.watch.push(Arc::clone(holders));
         self.running.as_ref().map_or(Ok(()), |running| holders.watch(self.name(), &running.namespace))
     }
@@ -103,7 +103,7 @@ impl Node {
     ///
     /// # Errors
     /// The interface cannot be created.
-    pub fn wire(&mut self, end: DirectEnd) -> Result<()> {
+    pub fn connect_direct(&mut self, end: DirectEnd) -> Result<()> {
         if let Some(running) = &self.running {
             end.plug_in(&running.namespace)?;
         }
@@ -142,7 +142,7 @@ impl Node {
         for holders in &self.watch {
             holders.watch(self.name(), &namespace)?;
         }
-        card_up(&namespace, &self.machine.address)?;
+        interface_up(&namespace, &self.machine.address)?;
         if let Some(router) = &self.router {
             route(&namespace, router)?;
         }
@@ -152,7 +152,7 @@ impl Node {
         if let Some(serial) = &self.machine.serial {
             serial.set_power(true);
         }
-        self.running = Some(Running { namespace, port });
+        self.running = Some(PoweredNode { namespace, port });
         Ok(())
     }
 
@@ -168,12 +168,12 @@ impl Node {
         if let Some(serial) = &self.machine.serial {
             serial.set_power(false);
         }
-        let hushed = self.direct.as_ref().map_or(Ok(()), DirectEnd::hush);
+        let hushed = self.direct.as_ref().map_or(Ok(()), DirectEnd::drop_traffic);
         let unplugged = hushed.and(self.room.switch.unplug(&running.port));
         if let Some(serial) = &self.machine.serial {
             serial.drop_signal();
         }
-        let dark = self.direct.as_ref().map_or(Ok(()), DirectEnd::go_dark);
+        let dark = self.direct.as_ref().map_or(Ok(()), DirectEnd::power_off);
         for holders in &self.watch {
             holders.forget(&self.machine.name, at);
         }
@@ -188,7 +188,7 @@ impl Node {
         self.running.is_some()
     }
 
-    fn running(&self) -> Result<&Running> {
+    fn running(&self) -> Result<&PoweredNode> {
         self.running.as_ref().with_context(|| format!("{} is switched off", self.name()))
     }
 
@@ -247,15 +247,15 @@ impl Node {
     ///
     /// # Errors
     /// The machine is off, or the program cannot be started or times out. A non-zero exit status is not an error.
-    pub fn run(&self, words: &[&str]) -> Result<Finished> {
+    pub fn run(&self, words: &[&str]) -> Result<LabOutput> {
         self.running()?.namespace.run(words, Duration::from_secs(60))
     }
 
     /// Runs a bash command line on the machine.
     ///
     /// # Errors
-    /// As [`Node::run`].
-    pub fn sh(&self, line: &str) -> Result<Finished> {
+    /// As [`LabNode::run`].
+    pub fn sh(&self, line: &str) -> Result<LabOutput> {
         self.run(&["bash", "-c", line])
     }
 
@@ -263,7 +263,7 @@ impl Node {
     ///
     /// # Errors
     /// The machine is off, or the program does not start.
-    pub fn spawn(&self, name: &str, words: &[&str]) -> Result<Process> {
+    pub fn spawn(&self, name: &str, words: &[&str]) -> Result<LabProcess> {
         self.running()?.namespace.spawn(words, &self.log(name))
     }
 
@@ -271,15 +271,15 @@ impl Node {
     ///
     /// # Errors
     /// The machine is off.
-    pub fn ear(&self) -> Result<Ear> {
-        Ear::open(&self.running()?.namespace)
+    pub fn capture(&self) -> Result<PacketCapture> {
+        PacketCapture::open(&self.running()?.namespace)
     }
 
     /// Lists the machine's processes, including its init process.
     ///
     /// # Errors
     /// The machine is off.
-    pub fn processes(&self) -> Result<Vec<Seen>> {
+    pub fn processes(&self) -> Result<Vec<LabProcessInfo>> {
         seen::inside(&self.running()?.namespace)
     }
 
@@ -287,7 +287,7 @@ impl Node {
     ///
     /// # Errors
     /// The machine is off.
-    pub fn pids(&self, wanted: impl Fn(&Seen) -> bool) -> Result<Vec<u32>> {
+    pub fn pids(&self, wanted: impl Fn(&LabProcessInfo) -> bool) -> Result<Vec<u32>> {
         let mut pids: Vec<u32> = self.processes()?.iter().filter(|p| !p.zombie && wanted(p)).map(|p| p.pid).collect();
         pids.sort_unstable();
         Ok(pids)
@@ -302,7 +302,7 @@ impl Node {
     }
 }
 
-impl Drop for Node {
+impl Drop for LabNode {
     fn drop(&mut self) {
         if self.is_on() {
             // Ignore errors: anything left over is removed with the switch.

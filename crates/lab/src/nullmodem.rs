@@ -7,7 +7,7 @@ pub use plug::SerialEnd;
 use crate::instrument;
 use crate::stop::timespec;
 use anyhow::{Context, Result};
-use plug::Port;
+use plug::PtyPort;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::io::{Errno, read, write};
@@ -21,7 +21,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub struct NullModem {
     ends: [SerialEnd; 2],
-    state: Arc<State>,
+    state: Arc<NullModemState>,
     wake: OwnedFd,
     thread: Option<JoinHandle<()>>,
     /// The pty masters. Bytes written to one are read by the machine at that end.
@@ -29,7 +29,7 @@ pub struct NullModem {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct NullModemState {
     cut: AtomicBool,
     stalled: AtomicBool,
     /// One byte in this many is damaged; 0 is none.
@@ -47,26 +47,30 @@ impl NullModem {
     /// # Errors
     /// A pseudo terminal or the thread cannot be created.
     pub fn new() -> Result<NullModem> {
-        let (first_master, first) = Port::new()?;
-        let (second_master, second) = Port::new()?;
-        let state = Arc::new(State::default());
+        let (first_master, first) = PtyPort::new()?;
+        let (second_master, second) = PtyPort::new()?;
+        let state = Arc::new(NullModemState::default());
         let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         let inlets = [first_master.try_clone()?, second_master.try_clone()?];
-        let relay = Relay {
+        let relay = SerialRelay {
             ways: [
-                Way {
+                SerialDirection {
                     from: first_master.try_clone()?,
                     to: second_master.try_clone()?,
                     ends: [Arc::clone(&first), Arc::clone(&second)],
                 },
-                Way { from: second_master, to: first_master, ends: [Arc::clone(&second), Arc::clone(&first)] },
+                SerialDirection {
+                    from: second_master,
+                    to: first_master,
+                    ends: [Arc::clone(&second), Arc::clone(&first)],
+                },
             ],
             asleep,
             state: Arc::clone(&state),
             dice: 0x2545_F491,
         };
         let thread = std::thread::Builder::new().name("null-modem".into()).spawn(move || {
-            instrument::goes_first();
+            instrument::raise_thread_priority();
             relay.run();
         })?;
         let ends = [SerialEnd::new(&first, &second), SerialEnd::new(&second, &first)];
@@ -158,21 +162,21 @@ impl Drop for NullModem {
 
 /// One direction: what comes out of `from` goes into `to`; the ends are sender and receiver.
 #[derive(Debug)]
-struct Way {
+struct SerialDirection {
     from: OwnedFd,
     to: OwnedFd,
-    ends: [Arc<Port>; 2],
+    ends: [Arc<PtyPort>; 2],
 }
 
 #[derive(Debug)]
-struct Relay {
-    ways: [Way; 2],
+struct SerialRelay {
+    ways: [SerialDirection; 2],
     asleep: OwnedFd,
-    state: Arc<State>,
+    state: Arc<NullModemState>,
     dice: u32,
 }
 
-impl Relay {
+impl SerialRelay {
     fn run(mut self) {
         let mut buffer = [0u8; 512];
         while !self.state.ending.load(Ordering::SeqCst) {
@@ -234,7 +238,7 @@ impl Relay {
     }
 
     /// Writes to the receiver, and returns how many bytes it accepted.
-    fn pass_on(&self, way: &Way, bytes: &[u8]) -> usize {
+    fn pass_on(&self, way: &SerialDirection, bytes: &[u8]) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() {
             match write(&way.to, rest) {

@@ -1,8 +1,8 @@
 //! Runs Debian's Heartbeat package on a lab machine, through its own init script and tools. It is the reference for
 //! interoperability tests, so its daemon is unmodified.
 
-use crate::node::Node;
-use crate::process::Finished;
+use crate::node::LabNode;
+use crate::process::LabOutput;
 use crate::skip::skip;
 use anyhow::{Context, Result, bail};
 use std::fs::File;
@@ -18,7 +18,7 @@ const PACKAGES: &[&str] = &["heartbeat", "resource-agents", "cluster-glue"];
 const OWNED: &[&str] = &["/etc/ha.d", "/etc/heartbeat", "/etc/init.d/heartbeat", "/var/lib/heartbeat"];
 
 /// Warnings that Heartbeat logs regardless of its peer, about resource limits and its first start.
-const ABOUT_ITSELF: &[&str] = &[
+const ROUTINE_WARNINGS: &[&str] = &[
     "Core dumps could be lost if multiple dumps occur",
     "Consider setting non-default value in /proc/sys/kernel/core_pattern",
     "Consider setting /proc/sys/kernel/core_uses_pid",
@@ -36,11 +36,11 @@ const ABOUT_ITSELF: &[&str] = &[
 
 /// Heartbeat on one machine. It lives in the machine's namespaces and dies with them.
 #[derive(Debug, Clone, Copy)]
-pub struct Original<'a> {
-    node: &'a Node,
+pub struct LegacyHeartbeat<'a> {
+    node: &'a LabNode,
 }
 
-impl<'a> Original<'a> {
+impl<'a> LegacyHeartbeat<'a> {
     /// Skips the calling test unless Heartbeat and Apache are installed.
     #[track_caller]
     pub fn require() {
@@ -55,7 +55,7 @@ impl<'a> Original<'a> {
     ///
     /// # Errors
     /// dpkg-query or tar fails.
-    pub fn install(node: &'a Node) -> Result<Original<'a>> {
+    pub fn install(node: &'a LabNode) -> Result<LegacyHeartbeat<'a>> {
         unpack(node, PACKAGES, OWNED)?;
         // On a busy machine its scripts write a command to the FIFO in pieces, and its daemon drops that as an empty message.
         let path = node.disk("/etc/ha.d/shellfuncs");
@@ -63,12 +63,12 @@ impl<'a> Original<'a> {
         // Removed first, in case it is a link to a file of the host.
         std::fs::remove_file(&path)?;
         std::fs::write(&path, functions)?;
-        Ok(Original { node })
+        Ok(LegacyHeartbeat { node })
     }
 
     /// Returns a handle to a Heartbeat that is already installed on the machine.
-    pub fn on(node: &'a Node) -> Original<'a> {
-        Original { node }
+    pub fn on(node: &'a LabNode) -> LegacyHeartbeat<'a> {
+        LegacyHeartbeat { node }
     }
 
     /// Starts Heartbeat with its init script, which returns once the daemon is in the background.
@@ -103,7 +103,7 @@ impl<'a> Original<'a> {
     ///
     /// # Errors
     /// The machine is off, or the command times out. A non-zero exit status is not an error.
-    pub fn cl_status(self, words: &[&str]) -> Result<Finished> {
+    pub fn cl_status(self, words: &[&str]) -> Result<LabOutput> {
         self.node.run(&[&["/usr/bin/cl_status"], words].concat())
     }
 
@@ -129,16 +129,16 @@ impl<'a> Original<'a> {
     }
 
     /// Returns the log lines above level `info`, except the routine startup warnings.
-    pub fn complaints<'l>(lines: impl Iterator<Item = &'l str>) -> Vec<String> {
+    pub fn unexpected_warnings<'l>(lines: impl Iterator<Item = &'l str>) -> Vec<String> {
         let level =
             |line: &&str| ["WARN", "ERROR", "CRIT", "CRITICAL"].iter().any(|l| line.contains(&format!("{l}: ")));
-        let own = |line: &str| ABOUT_ITSELF.iter().any(|known| line.contains(known));
+        let own = |line: &str| ROUTINE_WARNINGS.iter().any(|known| line.contains(known));
         lines.filter(level).filter(|line| !own(line)).map(str::to_owned).collect()
     }
 }
 
 /// Copies the files of the Debian `packages` that are under the directories `owned` to the machine's disk.
-pub fn unpack(node: &Node, packages: &[&str], owned: &[&str]) -> Result<()> {
+pub fn unpack(node: &LabNode, packages: &[&str], owned: &[&str]) -> Result<()> {
     let listed = Command::new("dpkg-query").arg("--listfiles").args(packages).output()?;
     let text = String::from_utf8(listed.stdout)?;
     let below = |path: &&str| owned.iter().any(|top| Path::new(path).starts_with(top));

@@ -1,7 +1,9 @@
 //! The two-node setup of the demo, benchmarks and daemon tests: two machines, a switch, a serial link and an HTTP
 //! client.
 
-use crate::{Client, Holders, Lab, Machine, Member, Node, NullModem, Prober, SerialEnd, Stop};
+use crate::{
+    AddressMonitor, DaemonNode, HttpProber, Lab, LabClient, LabNode, MachineSpec, NullModem, SerialEnd, StopSignal,
+};
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -16,11 +18,11 @@ pub const CLIENT: &str = "192.168.1.100";
 /// The default host names.
 pub const NAMES: [&str; 2] = ["alpha", "beta"];
 /// The addresses of both machines on eth0.
-pub const CARDS: [&str; 2] = ["192.168.1.1", "192.168.1.2"];
+pub const NODE_ADDRESSES: [&str; 2] = ["192.168.1.1", "192.168.1.2"];
 
 /// The options for building a pair.
 #[derive(Debug, Clone)]
-pub struct Wiring<'a> {
+pub struct PairOptions<'a> {
     pub names: [&'a str; 2],
     /// The program under test.
     pub program: Option<&'a Path>,
@@ -32,30 +34,30 @@ pub struct Wiring<'a> {
     /// benchmark.
     pub watched: Option<BTreeSet<Ipv4Addr>>,
     /// A wait fails after this time.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
-impl Default for Wiring<'_> {
+impl Default for PairOptions<'_> {
     fn default() -> Self {
         let (watched, patience) = (Some(BTreeSet::new()), Duration::from_secs(90));
-        Wiring { names: NAMES, program: None, copied: false, serial: true, watched, patience }
+        PairOptions { names: NAMES, program: None, copied: false, serial: true, watched, timeout: patience }
     }
 }
 
 /// One of the two machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Side {
+pub enum PairSide {
     Alpha,
     Beta,
 }
 
-impl Side {
+impl PairSide {
     /// Both sides, alpha first.
-    pub const BOTH: [Side; 2] = [Side::Alpha, Side::Beta];
+    pub const BOTH: [PairSide; 2] = [PairSide::Alpha, PairSide::Beta];
 
     /// Returns the peer's side.
-    pub fn other(self) -> Side {
-        self.of([Side::Beta, Side::Alpha])
+    pub fn other(self) -> PairSide {
+        self.of([PairSide::Beta, PairSide::Alpha])
     }
 
     /// Its name in [`NAMES`].
@@ -64,7 +66,7 @@ impl Side {
     }
 
     fn of<T>(self, [alpha, beta]: [T; 2]) -> T {
-        if self == Side::Alpha { alpha } else { beta }
+        if self == PairSide::Alpha { alpha } else { beta }
     }
 }
 
@@ -75,28 +77,33 @@ pub trait Logs {
 
 /// Two machines with their network and instruments. `M` is a machine together with its software.
 #[derive(Debug)]
-pub struct Pair<M = Member> {
+pub struct LabPair<M = DaemonNode> {
     // Dropped in this order: instruments, machines, the lab.
-    pub prober: Prober,
-    pub holders: Arc<Holders>,
+    pub prober: HttpProber,
+    pub holders: Arc<AddressMonitor>,
     pub alpha: M,
     pub beta: M,
     pub cable: NullModem,
-    pub client: Client,
+    pub client: LabClient,
     pub lab: Lab,
-    patience: Duration,
+    timeout: Duration,
 }
 
-impl<M> Pair<M> {
+impl<M> LabPair<M> {
     /// Boots both machines and passes each to `equip`. The client sends no requests yet.
     ///
     /// # Errors
     /// The machines cannot be made, or `equip` fails.
-    pub fn new(stop: &Stop, wiring: &Wiring<'_>, mut equip: impl FnMut(Node) -> Result<M>) -> Result<Pair<M>> {
+    pub fn new(
+        stop: &StopSignal,
+        wiring: &PairOptions<'_>,
+        mut equip: impl FnMut(LabNode) -> Result<M>,
+    ) -> Result<LabPair<M>> {
         let lab = Lab::new(stop)?;
         let cable = NullModem::new()?;
-        let holders = Arc::new(Holders::with_crowd(ADDRESS, wiring.watched.clone().unwrap_or_default())?);
-        let mut member = |side: Side, serial: &SerialEnd| {
+        let holders =
+            Arc::new(AddressMonitor::with_extra_addresses(ADDRESS, wiring.watched.clone().unwrap_or_default())?);
+        let mut member = |side: PairSide, serial: &SerialEnd| {
             let name = side.of(wiring.names).to_owned();
             let mut program = wiring.program.map(Path::to_owned);
             if wiring.copied
@@ -106,8 +113,8 @@ impl<M> Pair<M> {
                 std::fs::copy(&program, &copy).with_context(|| format!("cannot copy {}", program.display()))?;
                 *program = copy;
             }
-            let (address, serial) = (format!("{}/24", side.of(CARDS)), wiring.serial.then(|| serial.clone()));
-            let mut node = lab.machine(Machine { name, address, program, serial })?;
+            let (address, serial) = (format!("{}/24", side.of(NODE_ADDRESSES)), wiring.serial.then(|| serial.clone()));
+            let mut node = lab.machine(MachineSpec { name, address, program, serial })?;
             if wiring.watched.is_some() {
                 node.watched_by(&holders)?;
             }
@@ -116,9 +123,9 @@ impl<M> Pair<M> {
             equip(node)
         };
         let [first, second] = cable.ends();
-        let (alpha, beta) = (member(Side::Alpha, first)?, member(Side::Beta, second)?);
+        let (alpha, beta) = (member(PairSide::Alpha, first)?, member(PairSide::Beta, second)?);
         let client = lab.client(&format!("{CLIENT}/24"))?;
-        Ok(Pair { prober: Prober::default(), holders, alpha, beta, cable, client, lab, patience: wiring.patience })
+        Ok(LabPair { prober: HttpProber::default(), holders, alpha, beta, cable, client, lab, timeout: wiring.timeout })
     }
 
     /// Discards earlier responses, and starts requesting the page once per `period`.
@@ -141,17 +148,17 @@ impl<M> Pair<M> {
     }
 
     /// Returns one machine.
-    pub fn at(&self, side: Side) -> &M {
+    pub fn at(&self, side: PairSide) -> &M {
         side.of(self.both())
     }
 
     /// Returns one machine mutably.
-    pub fn at_mut(&mut self, side: Side) -> &mut M {
+    pub fn at_mut(&mut self, side: PairSide) -> &mut M {
         side.of(self.both_mut())
     }
 
     /// Returns the lab's cancellation handle.
-    pub fn stop(&self) -> &Stop {
+    pub fn stop(&self) -> &StopSignal {
         self.lab.stop()
     }
 
@@ -167,12 +174,12 @@ impl<M> Pair<M> {
     ///
     /// # Errors
     /// Address events were lost.
-    pub fn two_since(&self, from: Instant) -> Result<Duration> {
-        self.holders.two_at_once(from, Instant::now())
+    pub fn split_brain_since(&self, from: Instant) -> Result<Duration> {
+        self.holders.split_brain_time(from, Instant::now())
     }
 }
 
-impl<M: Logs> Pair<M> {
+impl<M: Logs> LabPair<M> {
     /// Returns the logs of both machines.
     pub fn logs(&self) -> String {
         self.both().map(M::logs).concat()
@@ -183,14 +190,14 @@ impl<M: Logs> Pair<M> {
     /// # Errors
     /// The wait is interrupted, `condition` fails, or the timeout expires. A timeout error includes the logs.
     pub fn until<T>(&self, what: &str, mut condition: impl FnMut(&Self) -> Result<Option<T>>) -> Result<T> {
-        let found = self.stop().until(self.patience, || condition(self))?;
-        found.with_context(|| format!("waited {:?} for: {what}\n{}", self.patience, self.logs()))
+        let found = self.stop().until(self.timeout, || condition(self))?;
+        found.with_context(|| format!("waited {:?} for: {what}\n{}", self.timeout, self.logs()))
     }
 
     /// Waits for the first successful response from `who` after `from`, and returns its time.
     ///
     /// # Errors
-    /// As [`Pair::until`].
+    /// As [`LabPair::until`].
     pub fn first_page(&self, who: &str, from: Instant) -> Result<Instant> {
         self.until(&format!("a response from {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
     }

@@ -4,7 +4,7 @@
 use crate::instrument;
 use crate::namespace::{Namespace, enter_network};
 use crate::stop::timespec;
-use crate::timeline::{Answer, Timeline};
+use crate::timeline::{RequestResult, ResponseTimeline};
 use anyhow::Result;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::fd::{AsFd, OwnedFd};
@@ -32,22 +32,22 @@ const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\
 
 /// Sends requests until dropped. The default value sends none.
 #[derive(Debug, Default)]
-pub struct Prober {
-    shared: Arc<Shared>,
+pub struct HttpProber {
+    shared: Arc<ProberState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    timeline: Mutex<Timeline>,
+struct ProberState {
+    timeline: Mutex<ResponseTimeline>,
     ending: AtomicBool,
     limit: Duration,
 }
 
-impl Prober {
+impl HttpProber {
     /// Requests `http://address/` from `client` once per `period`, with `limit` as the timeout.
-    pub(crate) fn start(client: &Namespace, address: IpAddr, period: Duration, limit: Duration) -> Result<Prober> {
-        let shared = Arc::new(Shared { timeline: Mutex::default(), ending: AtomicBool::new(false), limit });
+    pub(crate) fn start(client: &Namespace, address: IpAddr, period: Duration, limit: Duration) -> Result<HttpProber> {
+        let shared = Arc::new(ProberState { timeline: Mutex::default(), ending: AtomicBool::new(false), limit });
         let network = File::open(client.path("net"))?;
         let worker = Arc::clone(&shared);
         let target = SocketAddr::new(address, 80);
@@ -56,24 +56,24 @@ impl Prober {
                 eprintln!("systole lab: cannot start the HTTP client: {error:#}");
                 return;
             }
-            instrument::goes_first();
+            instrument::raise_thread_priority();
             worker.run(target, period);
         })?;
-        Ok(Prober { shared, thread: Some(thread) })
+        Ok(HttpProber { shared, thread: Some(thread) })
     }
 
     /// Returns whether the prober was started.
-    pub fn is_asking(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.thread.is_some()
     }
 
     /// Runs a query on the responses recorded so far.
-    pub fn look<T>(&self, question: impl FnOnce(&Timeline) -> T) -> T {
+    pub fn look<T>(&self, question: impl FnOnce(&ResponseTimeline) -> T) -> T {
         question(&self.shared.timeline())
     }
 }
 
-impl Drop for Prober {
+impl Drop for HttpProber {
     fn drop(&mut self) {
         self.shared.ending.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
@@ -84,24 +84,24 @@ impl Drop for Prober {
 
 /// A request in flight.
 #[derive(Debug)]
-struct Request {
+struct PendingHttpRequest {
     socket: OwnedFd,
     asked: Instant,
     sent: bool,
     page: Vec<u8>,
 }
 
-impl Shared {
-    fn timeline(&self) -> MutexGuard<'_, Timeline> {
+impl ProberState {
+    fn timeline(&self) -> MutexGuard<'_, ResponseTimeline> {
         self.timeline.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     fn note(&self, asked: Instant, who: Option<String>) {
-        self.timeline().answers.push(Answer { asked, done: Instant::now(), who });
+        self.timeline().answers.push(RequestResult { asked, done: Instant::now(), who });
     }
 
     fn run(&self, target: SocketAddr, period: Duration) {
-        let mut flying: Vec<Request> = Vec::new();
+        let mut flying: Vec<PendingHttpRequest> = Vec::new();
         let mut next = Instant::now();
         while !self.ending.load(Ordering::SeqCst) {
             let now = Instant::now();
@@ -123,18 +123,18 @@ impl Shared {
     }
 
     /// Advances a request. Once it has finished, records the result and returns `None`.
-    fn step(&self, mut request: Request, ready: bool) -> Option<Request> {
-        match if ready { request.advance() } else { Step::Waiting } {
-            Step::Waiting if request.asked.elapsed() < self.limit => return Some(request),
-            Step::Waiting | Step::Failed => self.note(request.asked, None),
-            Step::Complete => self.note(request.asked, name_on(&request.page)),
+    fn step(&self, mut request: PendingHttpRequest, ready: bool) -> Option<PendingHttpRequest> {
+        match if ready { request.advance() } else { RequestProgress::Waiting } {
+            RequestProgress::Waiting if request.asked.elapsed() < self.limit => return Some(request),
+            RequestProgress::Waiting | RequestProgress::Failed => self.note(request.asked, None),
+            RequestProgress::Complete => self.note(request.asked, name_on(&request.page)),
         }
         None
     }
 }
 
 /// Waits until a socket is ready or the next request is due. Returns which sockets are ready.
-fn wait(flying: &[Request], next: Instant) -> Vec<bool> {
+fn wait(flying: &[PendingHttpRequest], next: Instant) -> Vec<bool> {
     let mut fds: Vec<PollFd<'_>> = flying
         .iter()
         .map(|r| PollFd::from_borrowed_fd(r.socket.as_fd(), if r.sent { PollFlags::IN } else { PollFlags::OUT }))
@@ -144,46 +144,48 @@ fn wait(flying: &[Request], next: Instant) -> Vec<bool> {
     fds.iter().map(|fd| !fd.revents().is_empty()).collect()
 }
 
-fn ask(target: SocketAddr) -> Result<Request, Errno> {
+fn ask(target: SocketAddr) -> Result<PendingHttpRequest, Errno> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
     let socket = socket_with(family, SocketType::STREAM, flags, None)?;
     // Close with a reset, so that finished requests do not pile up in `TIME_WAIT`.
     sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
     match connect(&socket, &target) {
-        Ok(()) | Err(Errno::INPROGRESS) => Ok(Request { socket, asked: Instant::now(), sent: false, page: Vec::new() }),
+        Ok(()) | Err(Errno::INPROGRESS) => {
+            Ok(PendingHttpRequest { socket, asked: Instant::now(), sent: false, page: Vec::new() })
+        }
         Err(error) => Err(error),
     }
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Step {
+enum RequestProgress {
     Waiting,
     Complete,
     Failed,
 }
 
-impl Request {
-    fn advance(&mut self) -> Step {
+impl PendingHttpRequest {
+    fn advance(&mut self) -> RequestProgress {
         if !self.sent {
             match send(&self.socket, REQUEST, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
                 Ok(_) => self.sent = true,
                 // Not connected yet.
-                Err(Errno::AGAIN | Errno::NOTCONN | Errno::INPROGRESS) => return Step::Waiting,
-                Err(_) => return Step::Failed,
+                Err(Errno::AGAIN | Errno::NOTCONN | Errno::INPROGRESS) => return RequestProgress::Waiting,
+                Err(_) => return RequestProgress::Failed,
             }
         }
         let mut buffer = [0u8; 4096];
         loop {
             match recv(&self.socket, &mut buffer, RecvFlags::DONTWAIT) {
-                Ok((_, 0)) => return Step::Complete,
+                Ok((_, 0)) => return RequestProgress::Complete,
                 Ok((_, count)) if self.page.len() + count <= PAGE_MAX => {
                     self.page.extend_from_slice(buffer.get(..count).unwrap_or_default());
                 }
-                Ok(_) => return Step::Failed,
-                Err(Errno::AGAIN) => return Step::Waiting,
+                Ok(_) => return RequestProgress::Failed,
+                Err(Errno::AGAIN) => return RequestProgress::Waiting,
                 Err(Errno::INTR) => {}
-                Err(_) => return Step::Failed,
+                Err(_) => return RequestProgress::Failed,
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Runs programs inside namespaces, either to completion or in the background with a log file.
 
-use crate::stop::Stop;
+use crate::stop::StopSignal;
 use anyhow::{Context, Result, bail};
 use rustix::fd::{AsFd, OwnedFd};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
@@ -13,13 +13,13 @@ use std::time::Duration;
 
 /// The exit status and output of a program.
 #[derive(Debug, Clone)]
-pub struct Finished {
+pub struct LabOutput {
     pub status: ExitStatus,
     pub out: String,
     pub err: String,
 }
 
-impl Finished {
+impl LabOutput {
     /// Exit status, or nothing if a signal ended it.
     pub fn code(&self) -> Option<i32> {
         self.status.code()
@@ -29,13 +29,13 @@ impl Finished {
     ///
     /// # Errors
     /// The exit status is not 0. The error includes the program's error output.
-    pub fn ok(self, what: &str) -> Result<Finished> {
+    pub fn ok(self, what: &str) -> Result<LabOutput> {
         if self.status.success() { Ok(self) } else { bail!("{what} failed ({}): {}", self.status, self.err.trim()) }
     }
 }
 
 /// Runs `command` to completion, with `limit` as the timeout.
-pub(crate) fn finish(stop: &Stop, mut command: Command, limit: Duration) -> Result<Finished> {
+pub(crate) fn finish(stop: &StopSignal, mut command: Command, limit: Duration) -> Result<LabOutput> {
     // Use memory files instead of pipes, so that a daemon which inherits the descriptor cannot block the read.
     let (mut out, mut err) = (memory()?, memory()?);
     command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(err.try_clone()?).process_group(0);
@@ -45,7 +45,7 @@ pub(crate) fn finish(stop: &Stop, mut command: Command, limit: Duration) -> Resu
         bail!("{} timed out after {limit:?}", describe(&command));
     }
     let status = child.wait()?;
-    Ok(Finished { status, out: text(&mut out)?, err: text(&mut err)? })
+    Ok(LabOutput { status, out: text(&mut out)?, err: text(&mut err)? })
 }
 
 /// Sends a signal to processes, by their ids on the host. False if it reached none; a child may have ended with its parent.
@@ -76,7 +76,7 @@ fn describe(command: &Command) -> String {
 }
 
 /// Waits for `child` to exit, without reaping it.
-pub(crate) fn exited(stop: &Stop, child: &Child, limit: Duration) -> Result<bool> {
+pub(crate) fn exited(stop: &StopSignal, child: &Child, limit: Duration) -> Result<bool> {
     stop.wait_fd(pidfd(child.id())?.as_fd(), limit)
 }
 
@@ -93,18 +93,18 @@ pub(crate) fn end(child: &mut Child) {
 
 /// A background program on a machine. Killed when dropped.
 #[derive(Debug)]
-pub struct Process {
+pub struct LabProcess {
     // The nsenter process, which waits for the actual program.
     outer: Child,
     inner: OwnedFd,
     inner_pid: u32,
-    stop: Stop,
+    stop: StopSignal,
     log: PathBuf,
 }
 
-impl Process {
+impl LabProcess {
     /// Starts `command`, which enters a process namespace and forks there once, as nsenter does.
-    pub(crate) fn start(stop: &Stop, mut command: Command, log: &Path) -> Result<Process> {
+    pub(crate) fn start(stop: &StopSignal, mut command: Command, log: &Path) -> Result<LabProcess> {
         let file = File::options()
             .create(true)
             .append(true)
@@ -113,7 +113,9 @@ impl Process {
         command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).process_group(0);
         let mut outer = command.spawn().with_context(|| format!("cannot start {}", describe(&command)))?;
         match inside(stop, &mut outer) {
-            Ok((inner_pid, inner)) => Ok(Process { outer, inner, inner_pid, stop: stop.clone(), log: log.to_owned() }),
+            Ok((inner_pid, inner)) => {
+                Ok(LabProcess { outer, inner, inner_pid, stop: stop.clone(), log: log.to_owned() })
+            }
             Err(error) => {
                 end(&mut outer);
                 Err(error).with_context(|| format!("{} did not start, see {}", describe(&command), log.display()))
@@ -160,7 +162,7 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for LabProcess {
     fn drop(&mut self) {
         let _ = pidfd_send_signal(&self.inner, Signal::KILL);
         end(&mut self.outer);
@@ -168,7 +170,7 @@ impl Drop for Process {
 }
 
 /// The process that `outer` forked into the namespace.
-fn inside(stop: &Stop, outer: &mut Child) -> Result<(u32, OwnedFd)> {
+fn inside(stop: &StopSignal, outer: &mut Child) -> Result<(u32, OwnedFd)> {
     let list = format!("/proc/{0}/task/{0}/children", outer.id());
     let found = stop.until(Duration::from_secs(10), || {
         if let Some(status) = outer.try_wait()? {

@@ -10,16 +10,16 @@ const PREFIX: &str = "systole-lab-";
 
 /// `$TMPDIR/systole-lab-PID-N`, readable by nobody else, gone when this is dropped.
 #[derive(Debug)]
-pub struct Scratch {
+pub struct LabDirectory {
     path: PathBuf,
 }
 
-impl Scratch {
+impl LabDirectory {
     /// Creates the directory, after removing those of dead labs.
     ///
     /// # Errors
     /// The directory cannot be made.
-    pub fn new() -> Result<Scratch> {
+    pub fn new() -> Result<LabDirectory> {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let parent = std::env::temp_dir();
         remove_stale(&parent);
@@ -33,7 +33,7 @@ impl Scratch {
         DirBuilder::new().mode(0o700).create(&path).with_context(|| {
             format!("cannot create directory {} (set TMPDIR to a writable location)", path.display())
         })?;
-        Ok(Scratch { path })
+        Ok(LabDirectory { path })
     }
 
     /// Returns the directory's path.
@@ -42,7 +42,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for LabDirectory {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.path) {
             eprintln!("systole lab: {} could not be removed: {error}", self.path.display());

@@ -1,28 +1,29 @@
 //! Parses `systole status --json` as a user's script would. No types are shared with the daemon, so a renamed field
 //! causes a failure here. Fields that the first release lacks are optional.
 
-use crate::Node;
+use crate::LabNode;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
 /// The status of a node. Empty if no daemon responds.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub struct Status {
+pub struct StatusJson {
     pub node: String,
     pub generation: u64,
     pub hands: bool,
-    pub nodes: Vec<Peer>,
-    pub media: Vec<Medium>,
-    pub pings: Vec<Ping>,
-    pub groups: Vec<Group>,
+    pub nodes: Vec<PeerJson>,
+    pub media: Vec<LocalLinkJson>,
+    pub pings: Vec<PingJson>,
+    pub groups: Vec<GroupJson>,
     #[serde(default)]
-    pub rivals: Vec<Rival>,
+    #[serde(rename = "rivals")]
+    pub address_conflicts: Vec<AddressConflictJson>,
 }
 
 /// A cluster node, which may be the local one.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub struct Peer {
+pub struct PeerJson {
     pub name: String,
     pub me: bool,
     pub state: String,
@@ -30,13 +31,13 @@ pub struct Peer {
     /// The peer's conditions. Each is a string, or an object with that string as its key.
     pub named: Vec<Value>,
     pub last_beat_ms: Option<u64>,
-    pub links: Vec<Link>,
-    pub silence: Option<Silence>,
+    pub links: Vec<PeerLinkJson>,
+    pub silence: Option<SilenceJson>,
 }
 
 /// The state of one link to a peer.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub struct Link {
+pub struct PeerLinkJson {
     pub link: String,
     pub up: bool,
     pub last_beat_ms: Option<u64>,
@@ -44,7 +45,7 @@ pub struct Link {
 
 /// The failure detection state of a peer.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Silence {
+pub struct SilenceJson {
     pub verdict: String,
     #[serde(rename = "pulse")]
     pub host_probe: Option<HostProbeJson>,
@@ -59,7 +60,7 @@ pub struct HostProbeJson {
 
 /// The state of a local link.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Medium {
+pub struct LocalLinkJson {
     pub link: String,
     pub open: bool,
     pub detail: String,
@@ -68,27 +69,27 @@ pub struct Medium {
 
 /// The state of a ping node.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Ping {
+pub struct PingJson {
     pub name: String,
     pub alive: bool,
 }
 
 /// The state of a group.
 #[derive(Debug, Clone, Default, Deserialize)]
-pub struct Group {
+pub struct GroupJson {
     pub key: String,
     pub owners: Vec<String>,
     pub here: String,
     pub fitness: String,
     pub why: String,
-    pub warm: Option<Warm>,
-    pub elsewhere: Option<Elsewhere>,
+    pub warm: Option<WarmJson>,
+    pub elsewhere: Option<ElsewhereJson>,
 }
 
 /// Evidence that a group may be running although no reachable node claims it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Elsewhere {
+pub enum ElsewhereJson {
     /// A host answers for the service address. `serves` is whether the service responds too.
     Answers { serves: Option<bool> },
     /// An unreachable node may be running the group.
@@ -97,50 +98,50 @@ pub enum Elsewhere {
 
 /// The state of a group's warm services on each node.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Warm {
+pub struct WarmJson {
     pub here: String,
     pub others: Vec<(String, bool)>,
 }
 
 /// Another host that answers for a service address.
 #[derive(Debug, Clone, Deserialize)]
-pub struct Rival {
+pub struct AddressConflictJson {
     pub address: Option<String>,
     pub by: String,
     #[serde(default)]
     pub unanswered: bool,
 }
 
-impl Status {
+impl StatusJson {
     /// Runs `systole status --json` on a machine.
     ///
     /// # Errors
-    /// The machine is off, or as [`Status::read`].
-    pub fn of(node: &Node) -> Result<Status> {
+    /// The machine is off, or as [`StatusJson::read`].
+    pub fn of(node: &LabNode) -> Result<StatusJson> {
         // Hide the configuration: released versions would simulate the protection level, which loads the host under
         // measurement.
         let done = node.run(&["systole", "--config-dir", "/nowhere", "status", "--json"])?;
-        Status::read(&serde_json::from_str(&done.out).unwrap_or_default())
+        StatusJson::read(&serde_json::from_str(&done.out).unwrap_or_default())
     }
 
     /// Parses the JSON output of `systole status`.
     ///
     /// # Errors
     /// A field is missing or has another type.
-    pub fn read(json: &Value) -> Result<Status> {
+    pub fn read(json: &Value) -> Result<StatusJson> {
         if json.get("nodes").is_none() {
-            return Ok(Status::default());
+            return Ok(StatusJson::default());
         }
-        Status::deserialize(json).with_context(|| format!("cannot parse the status: {json}"))
+        StatusJson::deserialize(json).with_context(|| format!("cannot parse the status: {json}"))
     }
 
     /// The node of that name, or an empty one.
-    pub fn node(&self, name: &str) -> Peer {
+    pub fn node(&self, name: &str) -> PeerJson {
         self.nodes.iter().find(|node| node.name == name).cloned().unwrap_or_default()
     }
 
     /// The first group, or an empty one.
-    pub fn group(&self) -> Group {
+    pub fn group(&self) -> GroupJson {
         self.groups.first().cloned().unwrap_or_default()
     }
 
@@ -157,14 +158,14 @@ impl Status {
     }
 }
 
-impl Peer {
+impl PeerJson {
     /// The link of that name, or one that is down.
-    pub fn link(&self, name: &str) -> Link {
+    pub fn link(&self, name: &str) -> PeerLinkJson {
         self.links.iter().find(|link| link.link == name).cloned().unwrap_or_default()
     }
 }
 
-impl Group {
+impl GroupJson {
     /// Returns whether the group is running or idle here, rather than in transition.
     pub fn is_still(&self) -> bool {
         self.here == "running" || self.here == "idle"

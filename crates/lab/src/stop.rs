@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The minimum interval between two polls of a condition.
-const LOOK: Duration = Duration::from_millis(5);
-const LOOK_MAX: Duration = Duration::from_millis(100);
+const POLL_MIN: Duration = Duration::from_millis(5);
+const POLL_MAX: Duration = Duration::from_millis(100);
 
 /// The error of a wait that was cancelled by SIGINT, SIGTERM or SIGHUP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,28 +27,28 @@ impl std::error::Error for Interrupted {}
 
 /// A cancellation flag that stays set once triggered. Clones share the same flag.
 #[derive(Debug, Clone)]
-pub struct Stop {
+pub struct StopSignal {
     // A pipe rather than an atomic, so that it can be polled together with other descriptors.
     read: Arc<OwnedFd>,
     write: Arc<OwnedFd>,
 }
 
-impl Stop {
-    /// Creates a handle that only [`Stop::trigger`] sets.
+impl StopSignal {
+    /// Creates a handle that only [`StopSignal::trigger`] sets.
     ///
     /// # Errors
     /// No descriptors are left.
-    pub fn new() -> Result<Stop> {
+    pub fn new() -> Result<StopSignal> {
         let (read, write) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
-        Ok(Stop { read: Arc::new(read), write: Arc::new(write) })
+        Ok(StopSignal { read: Arc::new(read), write: Arc::new(write) })
     }
 
     /// Creates a handle that SIGINT, SIGTERM and SIGHUP set. These signals then no longer terminate the process.
     ///
     /// # Errors
     /// The signals cannot be caught.
-    pub fn on_signals() -> Result<Stop> {
-        let stop = Stop::new()?;
+    pub fn on_signals() -> Result<StopSignal> {
+        let stop = StopSignal::new()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         // Register the handlers before returning, so that no signal is missed.
         let (mut int, mut term, mut hup) = {
@@ -114,7 +114,7 @@ impl Stop {
                 return Ok(Some(value));
             }
             let now = Instant::now();
-            let pause = ((now - begun) * 4).clamp(LOOK, LOOK_MAX);
+            let pause = ((now - begun) * 4).clamp(POLL_MIN, POLL_MAX);
             if now >= end {
                 return Ok(None);
             }

@@ -1,9 +1,9 @@
 //! A rogue host on the lab's switch, which captures broadcast heartbeats and sends arbitrary datagrams.
 
-use crate::client::card_up;
+use crate::client::interface_up;
 use crate::namespace::{NETWORK, Namespace};
-use crate::stop::Stop;
-use crate::switch::{Card, Switch};
+use crate::stop::StopSignal;
+use crate::switch::{LabInterface, LabSwitch};
 use anyhow::{Context, Result};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -19,7 +19,7 @@ const DATAGRAM: usize = 65_536;
 
 /// A captured datagram.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Datagram {
+pub struct CapturedDatagram {
     pub at: Instant,
     pub from: SocketAddr,
     pub bytes: Vec<u8>,
@@ -27,21 +27,21 @@ pub struct Datagram {
 
 /// A host that is not a cluster member. Removed when dropped.
 #[derive(Debug)]
-pub struct Stranger {
+pub struct RogueHost {
     socket: UdpSocket,
     own: Ipv4Addr,
     broadcast: Ipv4Addr,
-    ear: Ear,
+    ear: PacketCapture,
     _namespace: Namespace,
 }
 
-impl Stranger {
+impl RogueHost {
     /// Creates the host at `address` (with prefix length), and starts capturing.
-    pub(crate) fn new(stop: &Stop, switch: &Switch, address: &str, directory: &Path) -> Result<Stranger> {
+    pub(crate) fn new(stop: &StopSignal, switch: &LabSwitch, address: &str, directory: &Path) -> Result<RogueHost> {
         let log = directory.join("stranger.log");
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &log)?;
-        let port = switch.connect(&namespace, &Card::new("eth0"))?;
-        card_up(&namespace, address)?;
+        let port = switch.connect(&namespace, &LabInterface::new("eth0"))?;
+        interface_up(&namespace, address)?;
         // Wait for the link, because this host never retransmits.
         switch.wait_for_link(&port, &namespace)?;
         let socket = namespace.in_network(|| {
@@ -50,29 +50,29 @@ impl Stranger {
             Ok(socket)
         })?;
         let (own, broadcast) = places(address)?;
-        Ok(Stranger { socket, own, broadcast, ear: Ear::open(&namespace)?, _namespace: namespace })
+        Ok(RogueHost { socket, own, broadcast, ear: PacketCapture::open(&namespace)?, _namespace: namespace })
     }
 
     /// Broadcasts one datagram to port 694.
     ///
     /// # Errors
     /// The datagram cannot be sent, for example because it is too long.
-    pub fn shout(&self, bytes: &[u8]) -> Result<()> {
-        self.say(self.broadcast, bytes)
+    pub fn broadcast(&self, bytes: &[u8]) -> Result<()> {
+        self.send_to(self.broadcast, bytes)
     }
 
     /// Sends one datagram to port 694 of one address.
     ///
     /// # Errors
-    /// As [`Stranger::shout`].
-    pub fn say(&self, to: Ipv4Addr, bytes: &[u8]) -> Result<()> {
+    /// As [`RogueHost::broadcast`].
+    pub fn send_to(&self, to: Ipv4Addr, bytes: &[u8]) -> Result<()> {
         self.socket.send_to(bytes, (to, PORT)).with_context(|| format!("cannot send {} bytes to {to}", bytes.len()))?;
         Ok(())
     }
 
     /// Returns the datagrams received from other hosts since `from`, in order.
-    pub fn heard(&self, from: Instant) -> Vec<Datagram> {
-        let mut heard = self.ear.heard(from);
+    pub fn received(&self, from: Instant) -> Vec<CapturedDatagram> {
+        let mut heard = self.ear.received(from);
         heard.retain(|datagram| datagram.from.ip() != self.own);
         heard
     }
@@ -80,37 +80,37 @@ impl Stranger {
 
 /// Captures datagrams on UDP port 694, alongside other listeners, until dropped.
 #[derive(Debug)]
-pub struct Ear {
-    shared: Arc<Shared>,
+pub struct PacketCapture {
+    shared: Arc<CaptureState>,
     thread: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    heard: Mutex<Vec<Datagram>>,
+struct CaptureState {
+    heard: Mutex<Vec<CapturedDatagram>>,
     ending: AtomicBool,
 }
 
-impl Ear {
+impl PacketCapture {
     /// # Errors
     /// The namespace cannot be entered, or another socket has bound the port exclusively.
-    pub(crate) fn open(namespace: &Namespace) -> Result<Ear> {
+    pub(crate) fn open(namespace: &Namespace) -> Result<PacketCapture> {
         let socket = namespace.in_network(listening)?;
         // The timeout lets the thread check whether it should exit.
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(CaptureState::default());
         let worker = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("ear".into()).spawn(move || worker.listen(&socket))?;
-        Ok(Ear { shared, thread: Some(thread) })
+        Ok(PacketCapture { shared, thread: Some(thread) })
     }
 
     /// Returns the datagrams received since `from`, in order.
-    pub fn heard(&self, from: Instant) -> Vec<Datagram> {
+    pub fn received(&self, from: Instant) -> Vec<CapturedDatagram> {
         self.shared.heard().iter().filter(|datagram| datagram.at >= from).cloned().collect()
     }
 }
 
-impl Drop for Ear {
+impl Drop for PacketCapture {
     fn drop(&mut self) {
         self.shared.ending.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
@@ -119,8 +119,8 @@ impl Drop for Ear {
     }
 }
 
-impl Shared {
-    fn heard(&self) -> MutexGuard<'_, Vec<Datagram>> {
+impl CaptureState {
+    fn heard(&self) -> MutexGuard<'_, Vec<CapturedDatagram>> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -129,7 +129,7 @@ impl Shared {
         while !self.ending.load(Ordering::SeqCst) {
             let Ok((count, from)) = socket.recv_from(&mut buffer) else { continue };
             let bytes = buffer.get(..count).unwrap_or_default().to_vec();
-            self.heard().push(Datagram { at: Instant::now(), from, bytes });
+            self.heard().push(CapturedDatagram { at: Instant::now(), from, bytes });
         }
     }
 }

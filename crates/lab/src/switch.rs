@@ -1,8 +1,8 @@
 //! The lab's Ethernet switch: a bridge in its own network namespace, whose ports can lose carrier or drop frames.
 
 use crate::namespace::{NETWORK, Namespace};
-use crate::process::Finished;
-use crate::stop::Stop;
+use crate::process::LabOutput;
+use crate::stop::StopSignal;
 use anyhow::Result;
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
@@ -20,18 +20,18 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// A bridge in its own network namespace.
 #[derive(Debug)]
-pub struct Switch {
+pub struct LabSwitch {
     namespace: Namespace,
     ports: AtomicU32,
 }
 
 /// A switch port.
 #[derive(Debug, Clone)]
-pub struct Port {
+pub struct SwitchPort {
     name: String,
 }
 
-impl Port {
+impl SwitchPort {
     /// Returns the port's interface name.
     pub fn name(&self) -> &str {
         &self.name
@@ -41,24 +41,24 @@ impl Port {
 /// A network interface. Its MAC address survives a power failure; otherwise neighbours would keep using the old one for
 /// up to a minute.
 #[derive(Debug, Clone)]
-pub struct Card {
+pub struct LabInterface {
     name: &'static str,
     hardware: String,
 }
 
-impl Card {
+impl LabInterface {
     /// Defines an interface with a random MAC address.
-    pub fn new(name: &'static str) -> Card {
+    pub fn new(name: &'static str) -> LabInterface {
         let [a, b, c, d, e, ..] = RandomState::new().hash_one(name).to_ne_bytes();
-        Card { name, hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
+        LabInterface { name, hardware: format!("02:{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}") }
     }
 }
 
-impl Switch {
+impl LabSwitch {
     /// Creates the switch, with its log in `directory`.
-    pub fn new(stop: &Stop, directory: &Path) -> Result<Switch> {
+    pub fn new(stop: &StopSignal, directory: &Path) -> Result<LabSwitch> {
         let namespace = Namespace::start(stop, NETWORK, SCRIPT, &[], &directory.join("switch.log"))?;
-        Ok(Switch { namespace, ports: AtomicU32::new(1) })
+        Ok(LabSwitch { namespace, ports: AtomicU32::new(1) })
     }
 
     /// Returns the PID that holds the switch's namespace.
@@ -67,23 +67,23 @@ impl Switch {
     }
 
     /// Creates the interface in `machine`, and connects it to a new port.
-    pub fn connect(&self, machine: &Namespace, card: &Card) -> Result<Port> {
+    pub fn connect(&self, machine: &Namespace, card: &LabInterface) -> Result<SwitchPort> {
         self.connect_to(machine, card, "br0")
     }
 
-    /// Like [`Switch::connect`], for another bridge.
-    pub fn connect_to(&self, machine: &Namespace, card: &Card, bridge: &str) -> Result<Port> {
+    /// Like [`LabSwitch::connect`], for another bridge.
+    pub fn connect_to(&self, machine: &Namespace, card: &LabInterface, bridge: &str) -> Result<SwitchPort> {
         let name = format!("port{}", self.ports.fetch_add(1, Ordering::Relaxed));
         let machine = machine.pid().to_string();
         let peer = ["peer", "name", card.name, "address", &card.hardware, "netns", &machine];
         self.ip(&[&["link", "add", &name, "type", "veth"][..], &peer].concat())?;
         self.ip(&["link", "set", &name, "master", bridge, "up"])?;
-        Ok(Port { name })
+        Ok(SwitchPort { name })
     }
 
     /// Waits until frames pass between `eth0` of `machine` and its port. The kernel enables both ends some time after they are set
     /// up, and silently drops what is sent before that.
-    pub fn wait_for_link(&self, port: &Port, machine: &Namespace) -> Result<()> {
+    pub fn wait_for_link(&self, port: &SwitchPort, machine: &Namespace) -> Result<()> {
         let until = "until ip -details link show \"$0\" | grep -q \"$1\"; do sleep 0.01; done";
         machine.run(&["sh", "-c", until, "eth0", "state UP"], LIMIT)?.ok("waiting for the carrier")?;
         self.namespace.run(&["sh", "-c", until, &port.name, "state forwarding"], LIMIT)?.ok("waiting for the port")?;
@@ -91,27 +91,27 @@ impl Switch {
     }
 
     /// Unplugs a port, so that both ends lose carrier.
-    pub fn unplug(&self, port: &Port) -> Result<()> {
+    pub fn unplug(&self, port: &SwitchPort) -> Result<()> {
         self.ip(&["link", "set", &port.name, "down"])
     }
 
     /// Reconnects an unplugged port.
-    pub fn plug(&self, port: &Port) -> Result<()> {
+    pub fn plug(&self, port: &SwitchPort) -> Result<()> {
         self.ip(&["link", "set", &port.name, "up"])
     }
 
     /// Drops all frames but keeps the carrier up, by detaching the port from the bridge.
-    pub fn silence(&self, port: &Port) -> Result<()> {
+    pub fn silence(&self, port: &SwitchPort) -> Result<()> {
         self.ip(&["link", "set", &port.name, "nomaster"])
     }
 
-    /// Reverses [`Switch::silence`].
-    pub fn unsilence(&self, port: &Port) -> Result<()> {
+    /// Reverses [`LabSwitch::silence`].
+    pub fn unsilence(&self, port: &SwitchPort) -> Result<()> {
         self.ip(&["link", "set", &port.name, "master", "br0"])
     }
 
     /// Drops only the frames that the port's machine sends.
-    pub fn mute(&self, port: &Port) -> Result<()> {
+    pub fn mute(&self, port: &SwitchPort) -> Result<()> {
         let rules = format!(
             "add table netdev mute-{0}; add chain netdev mute-{0} in {{ type filter hook ingress device {0} priority 0; policy drop; }}",
             port.name
@@ -120,21 +120,21 @@ impl Switch {
         Ok(())
     }
 
-    /// Reverses [`Switch::mute`].
-    pub fn unmute(&self, port: &Port) -> Result<()> {
+    /// Reverses [`LabSwitch::mute`].
+    pub fn unmute(&self, port: &SwitchPort) -> Result<()> {
         self.namespace.run(&["nft", &format!("delete table netdev mute-{}", port.name)], LIMIT)?.ok("nft")?;
         Ok(())
     }
 
     /// Deletes the port's veth pair. Succeeds if it has already disappeared with the machine.
-    pub fn remove(&self, port: &Port) -> Result<()> {
+    pub fn remove(&self, port: &SwitchPort) -> Result<()> {
         let gone = "ip link delete \"$0\" 2>/dev/null || ! ip link show \"$0\"";
         self.namespace.run(&["bash", "-c", gone, &port.name], LIMIT)?.ok("ip link delete")?;
         Ok(())
     }
 
     /// Runs a program in the switch's own network.
-    pub fn run(&self, words: &[&str]) -> Result<Finished> {
+    pub fn run(&self, words: &[&str]) -> Result<LabOutput> {
         self.namespace.run(words, LIMIT)
     }
 

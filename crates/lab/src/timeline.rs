@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// The result of one request. `who` is the node that served it, or `None` if it failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct RequestResult {
     pub asked: Instant,
     /// The time at which the request completed or failed.
     pub done: Instant,
@@ -13,7 +13,7 @@ pub struct Answer {
 
 /// The time from one successful response to the next, or to the end of the observation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Gap {
+pub struct ResponseGap {
     pub length: Duration,
     pub before: Option<String>,
     pub after: Option<String>,
@@ -21,34 +21,34 @@ pub struct Gap {
 
 /// All results, in order of completion.
 #[derive(Debug, Clone, Default)]
-pub struct Timeline {
-    pub answers: Vec<Answer>,
+pub struct ResponseTimeline {
+    pub answers: Vec<RequestResult>,
 }
 
-impl Timeline {
+impl ResponseTimeline {
     fn good(&self) -> impl DoubleEndedIterator<Item = (Instant, &str)> {
         self.answers.iter().filter_map(|answer| Some((answer.done, answer.who.as_deref()?)))
     }
 
     /// Returns the longest gap between successful responses in the interval. A gap that started before `from` counts in
     /// full; one that is still open ends at `until`.
-    pub fn longest_gap(&self, from: Instant, until: Instant) -> Gap {
+    pub fn longest_gap(&self, from: Instant, until: Instant) -> ResponseGap {
         let last = self.good().rev().find(|(at, _)| *at <= from).map_or((from, None), |(at, who)| (at, Some(who)));
         self.longest(last, from, until)
     }
 
-    /// Like [`Timeline::longest_gap`], but a gap that started earlier counts only from `from`.
-    pub fn longest_gap_after(&self, from: Instant, until: Instant) -> Gap {
+    /// Like [`ResponseTimeline::longest_gap`], but a gap that started earlier counts only from `from`.
+    pub fn longest_gap_after(&self, from: Instant, until: Instant) -> ResponseGap {
         self.longest((from, None), from, until)
     }
 
-    fn longest<'s>(&'s self, mut last: (Instant, Option<&'s str>), from: Instant, until: Instant) -> Gap {
-        let mut longest = Gap { length: Duration::ZERO, before: None, after: None };
+    fn longest<'s>(&'s self, mut last: (Instant, Option<&'s str>), from: Instant, until: Instant) -> ResponseGap {
+        let mut longest = ResponseGap { length: Duration::ZERO, before: None, after: None };
         let within = self.good().filter(|(at, _)| *at > from && *at <= until).map(|(at, who)| (at, Some(who)));
         for (at, who) in within.chain([(until, None)]) {
             let length = at.saturating_duration_since(last.0);
             if length > longest.length {
-                longest = Gap { length, before: last.1.map(str::to_owned), after: who.map(str::to_owned) };
+                longest = ResponseGap { length, before: last.1.map(str::to_owned), after: who.map(str::to_owned) };
             }
             last = (at, who);
         }
@@ -56,7 +56,7 @@ impl Timeline {
     }
 
     /// Sums the gaps in the interval, ignoring those shorter than `least`.
-    pub fn dark(&self, from: Instant, until: Instant, least: Duration) -> Duration {
+    pub fn total_outage(&self, from: Instant, until: Instant, least: Duration) -> Duration {
         let within = self.good().map(|(at, _)| at).filter(|at| *at > from && *at <= until);
         let mut last = from;
         let gaps = within.chain([until]).map(|at| at.saturating_duration_since(std::mem::replace(&mut last, at)));

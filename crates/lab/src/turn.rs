@@ -14,11 +14,11 @@ const EACH: usize = 6;
 
 /// A permit to run lab machines, released on drop. Empty if the thread already held one.
 #[derive(Debug)]
-pub struct Turn(Option<Kind>);
+pub struct TestPermit(Option<PermitKind>);
 
 /// Whether a test can run alongside others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum PermitKind {
     /// The test may run alongside others.
     Shared,
     /// No other test: it measures time or loads the machine.
@@ -27,35 +27,35 @@ enum Kind {
 
 /// The numbers of running and waiting tests, indexed by kind.
 #[derive(Debug, Default)]
-struct Books {
+struct PermitCounts {
     running: [usize; 2],
     waiting: [usize; 2],
 }
 
-static BOOKS: Mutex<Books> = Mutex::new(Books { running: [0; 2], waiting: [0; 2] });
+static COUNTS: Mutex<PermitCounts> = Mutex::new(PermitCounts { running: [0; 2], waiting: [0; 2] });
 static CHANGED: Condvar = Condvar::new();
 /// Serialises load sampling. Tests that sampled at the same time would all see the same idle CPUs.
-static DOOR: Mutex<()> = Mutex::new(());
+static SAMPLING: Mutex<()> = Mutex::new(());
 
 thread_local! {
     /// The number of permits that this thread holds. Nested requests do not wait.
     static MINE: Cell<usize> = const { Cell::new(0) };
 }
 
-impl Turn {
+impl TestPermit {
     /// Waits until the CPUs have capacity for another test. One test per CPU is always admitted, regardless of load.
-    pub fn take() -> Turn {
-        Turn::of(Kind::Shared)
+    pub fn take() -> TestPermit {
+        TestPermit::of(PermitKind::Shared)
     }
 
     /// For a test that measures time or loads the machine. It waits until all others have ended.
-    pub fn alone() -> Turn {
-        Turn::of(Kind::Alone)
+    pub fn alone() -> TestPermit {
+        TestPermit::of(PermitKind::Alone)
     }
 
-    fn of(kind: Kind) -> Turn {
+    fn of(kind: PermitKind) -> TestPermit {
         if MINE.replace(MINE.get() + 1) > 0 {
-            return Turn(None);
+            return TestPermit(None);
         }
         let mut books = books();
         books.waiting[kind as usize] += 1;
@@ -64,22 +64,22 @@ impl Turn {
         }
         drop(books);
         // Hold the lock until this test is counted as running.
-        let _door = (kind == Kind::Shared).then(wait_for_processors);
+        let _door = (kind == PermitKind::Shared).then(wait_for_processors);
         let mut books = self::books();
         books.waiting[kind as usize] -= 1;
         books.running[kind as usize] += 1;
-        Turn(Some(kind))
+        TestPermit(Some(kind))
     }
 }
 
-impl Books {
-    fn let_in(&self, kind: Kind) -> bool {
-        let shared = self.running[Kind::Shared as usize] + self.waiting[Kind::Shared as usize];
-        self.running[Kind::Alone as usize] == 0 && (kind == Kind::Shared || shared == 0)
+impl PermitCounts {
+    fn let_in(&self, kind: PermitKind) -> bool {
+        let shared = self.running[PermitKind::Shared as usize] + self.waiting[PermitKind::Shared as usize];
+        self.running[PermitKind::Alone as usize] == 0 && (kind == PermitKind::Shared || shared == 0)
     }
 }
 
-impl Drop for Turn {
+impl Drop for TestPermit {
     fn drop(&mut self) {
         MINE.set(MINE.get().saturating_sub(1));
         if let Some(kind) = self.0 {
@@ -89,8 +89,8 @@ impl Drop for Turn {
     }
 }
 
-fn books() -> MutexGuard<'static, Books> {
-    BOOKS.lock().unwrap_or_else(PoisonError::into_inner)
+fn books() -> MutexGuard<'static, PermitCounts> {
+    COUNTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn processors() -> usize {
@@ -98,9 +98,9 @@ fn processors() -> usize {
 }
 
 fn wait_for_processors() -> MutexGuard<'static, ()> {
-    let door = DOOR.lock().unwrap_or_else(PoisonError::into_inner);
+    let door = SAMPLING.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
-        let running = books().running[Kind::Shared as usize];
+        let running = books().running[PermitKind::Shared as usize];
         if running < processors() || busy_during(WATCHED) < BUSY && running < processors() * EACH {
             return door;
         }
@@ -137,7 +137,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
-    fn what_gives_way_is_not_in_use() {
+    fn niced_and_idle_time_is_not_busy() {
         assert_eq!(times("cpu  100 20 30 400 50 6 7 8 9 10"), (621, 151));
         assert_eq!(times(""), (0, 0));
     }
@@ -145,20 +145,21 @@ mod tests {
     #[test]
     fn an_exclusive_turn_overlaps_no_other_and_every_test_gets_its_turn() {
         static INSIDE: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
-        let beside = || [Kind::Shared, Kind::Alone].map(|kind| INSIDE[kind as usize].load(Ordering::SeqCst));
+        let beside =
+            || [PermitKind::Shared, PermitKind::Alone].map(|kind| INSIDE[kind as usize].load(Ordering::SeqCst));
         std::thread::scope(|scope| {
             for number in 0..16 {
                 scope.spawn(move || {
-                    let kind = [Kind::Shared, Kind::Alone][number % 2];
-                    let _turn = Turn::of(kind);
+                    let kind = [PermitKind::Shared, PermitKind::Alone][number % 2];
+                    let _turn = TestPermit::of(kind);
                     // A test that has a turn gets a second one, even while another test waits to be alone.
-                    let _second = Turn::take();
+                    let _second = TestPermit::take();
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);
                     for _ in 0..5 {
                         let [shared, alone] = beside();
                         match kind {
-                            Kind::Shared => assert_eq!(alone, 0),
-                            Kind::Alone => assert_eq!((shared, alone), (0, 1)),
+                            PermitKind::Shared => assert_eq!(alone, 0),
+                            PermitKind::Alone => assert_eq!((shared, alone), (0, 1)),
                         }
                         std::thread::sleep(Duration::from_millis(1));
                     }

@@ -1,7 +1,7 @@
 //! Writes man pages and shell completions under their installed file names. See packaging/bundle.sh for installation.
 
 use crate::pages;
-use crate::program::Program;
+use crate::program::CliDefinitions;
 use anyhow::{Context, Result};
 use clap_complete::Shell;
 use std::fs;
@@ -11,7 +11,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// A file cannot be written, or the reference lacks a section that is a man page.
-pub fn write(target: &Path, program: &Program, reference: &str) -> Result<()> {
+pub fn write(target: &Path, program: &CliDefinitions, reference: &str) -> Result<()> {
     for (name, text) in pages::all(program, reference)? {
         put(target, &format!("man/{name}"), &text)?;
     }

@@ -9,5 +9,5 @@ mod reference;
 mod roff;
 
 pub use files::write;
-pub use program::Program;
-pub use reference::{PAGE, filled};
+pub use program::CliDefinitions;
+pub use reference::{PAGE, regenerate_tables};

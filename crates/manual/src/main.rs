@@ -5,7 +5,7 @@
 use anyhow::{Context, Result, bail};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use systole_manual::{PAGE, Program, filled, write};
+use systole_manual::{CliDefinitions, PAGE, regenerate_tables, write};
 
 fn main() -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
@@ -19,10 +19,10 @@ fn main() -> Result<()> {
     if !said.status.success() {
         bail!("{} definitions: {}", program.display(), String::from_utf8_lossy(&said.stderr));
     }
-    let program = Program::read(&said.stdout)?;
+    let program = CliDefinitions::read(&said.stdout)?;
     let page = root.join(PAGE);
     let before = std::fs::read_to_string(&page).with_context(|| format!("cannot read {}", page.display()))?;
-    let after = filled(&before, &program)?;
+    let after = regenerate_tables(&before, &program)?;
     if after != before {
         std::fs::write(&page, &after).with_context(|| format!("cannot write {}", page.display()))?;
         println!("updated {PAGE}");

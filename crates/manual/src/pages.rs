@@ -1,7 +1,7 @@
 //! Generates the man pages: one per command, using `clap_mangen`, and one per configuration file, from
 //! docs/reference.md.
 
-use crate::program::{Command, Program};
+use crate::program::{CliDefinitions, CommandDefinition};
 use crate::roff;
 use anyhow::{Context, Result};
 use clap_mangen::Man;
@@ -14,7 +14,7 @@ const FILES: [(&str, &str); 3] = [
 ];
 
 /// Returns the file name and contents of every man page.
-pub(crate) fn all(program: &Program, reference: &str) -> Result<Vec<(String, Vec<u8>)>> {
+pub(crate) fn all(program: &CliDefinitions, reference: &str) -> Result<Vec<(String, Vec<u8>)>> {
     let mut pages = Vec::new();
     for command in &program.commands {
         let section = if command.name == "systoled" { "8" } else { "1" };
@@ -22,12 +22,13 @@ pub(crate) fn all(program: &Program, reference: &str) -> Result<Vec<(String, Vec
         whole.build();
         of_command(&whole, section, &mut pages)?;
     }
-    let version = program.commands.first().and_then(|command: &Command| command.version.clone()).unwrap_or_default();
+    let version =
+        program.commands.first().and_then(|command: &CommandDefinition| command.version.clone()).unwrap_or_default();
     for (name, about) in FILES {
         let text = section(reference, name).with_context(|| format!("docs/reference.md has no section {name}"))?;
         let others = FILES.iter().filter(|(other, _)| *other != name).map(|(other, _)| format!("{other}(5)"));
         let see = ["systole(1)".to_owned(), "systoled(8)".to_owned()].into_iter().chain(others);
-        let page = roff::Page { name, about, version: &version, see: &see.collect::<Vec<_>>().join(", ") };
+        let page = roff::ManPage { name, about, version: &version, see: &see.collect::<Vec<_>>().join(", ") };
         pages.push((format!("{name}.5"), page.of(text)));
     }
     Ok(pages)

@@ -7,27 +7,27 @@ use serde::Deserialize;
 
 /// The command-line definitions of all executables.
 #[derive(Debug, Deserialize)]
-pub struct Program {
-    pub(crate) commands: Vec<Command>,
+pub struct CliDefinitions {
+    pub(crate) commands: Vec<CommandDefinition>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Command {
+pub(crate) struct CommandDefinition {
     pub name: String,
     pub version: Option<String>,
     pub about: Option<String>,
     pub long_about: Option<String>,
-    pub arguments: Vec<Argument>,
-    pub commands: Vec<Command>,
+    pub arguments: Vec<ArgumentDefinition>,
+    pub commands: Vec<CommandDefinition>,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Argument {
+pub(crate) struct ArgumentDefinition {
     pub id: String,
     pub long: Option<String>,
     pub help: Option<String>,
     pub value_names: Vec<String>,
-    pub choices: Vec<Choice>,
+    pub choices: Vec<ValueDefinition>,
     pub hide_choices: bool,
     pub default: Vec<String>,
     pub required: bool,
@@ -39,29 +39,29 @@ pub(crate) struct Argument {
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Choice {
+pub(crate) struct ValueDefinition {
     pub name: String,
     pub help: Option<String>,
 }
 
-impl Program {
+impl CliDefinitions {
     /// Parses the JSON output of `systole definitions`.
     ///
     /// # Errors
     /// The JSON does not have the expected structure.
-    pub fn read(text: &[u8]) -> Result<Program> {
+    pub fn read(text: &[u8]) -> Result<CliDefinitions> {
         serde_json::from_slice(text).context("cannot parse the output of `systole definitions`")
     }
 }
 
-impl Command {
+impl CommandDefinition {
     /// Rebuilds the clap command, for generating man pages and completions.
     pub fn for_clap(&self) -> clap::Command {
-        let mut command = clap::Command::new(kept(&self.name))
-            .args(self.arguments.iter().map(Argument::for_clap))
-            .subcommands(self.commands.iter().map(Command::for_clap));
+        let mut command = clap::Command::new(leak(&self.name))
+            .args(self.arguments.iter().map(ArgumentDefinition::for_clap))
+            .subcommands(self.commands.iter().map(CommandDefinition::for_clap));
         if let Some(version) = &self.version {
-            command = command.version(kept(version));
+            command = command.version(leak(version));
         }
         if let Some(about) = &self.about {
             command = command.about(about.clone());
@@ -73,16 +73,16 @@ impl Command {
     }
 }
 
-impl Argument {
+impl ArgumentDefinition {
     fn for_clap(&self) -> Arg {
         let action = match (self.takes_value, self.many) {
             (true, true) => ArgAction::Append,
             (true, false) => ArgAction::Set,
             (false, _) => ArgAction::SetTrue,
         };
-        let mut argument = Arg::new(kept(&self.id)).action(action).required(self.required).global(self.global);
+        let mut argument = Arg::new(leak(&self.id)).action(action).required(self.required).global(self.global);
         if let Some(long) = &self.long {
-            argument = argument.long(kept(long));
+            argument = argument.long(leak(long));
         }
         if let Some(help) = &self.help {
             argument = argument.help(help.clone());
@@ -91,11 +91,11 @@ impl Argument {
             return argument;
         }
         if !self.value_names.is_empty() {
-            argument = argument.value_names(self.value_names.iter().map(|name| kept(name)));
+            argument = argument.value_names(self.value_names.iter().map(|name| leak(name)));
         }
         if !self.choices.is_empty() {
-            let choice = |choice: &Choice| {
-                let value = PossibleValue::new(kept(&choice.name));
+            let choice = |choice: &ValueDefinition| {
+                let value = PossibleValue::new(leak(&choice.name));
                 choice.help.as_ref().map_or(value.clone(), |help| value.help(help.clone()))
             };
             argument = argument.value_parser(PossibleValuesParser::new(self.choices.iter().map(choice)));
@@ -106,11 +106,11 @@ impl Argument {
         if self.path {
             argument = argument.value_hint(ValueHint::AnyPath);
         }
-        argument.hide_possible_values(self.hide_choices).default_values(self.default.iter().map(|value| kept(value)))
+        argument.hide_possible_values(self.hide_choices).default_values(self.default.iter().map(|value| leak(value)))
     }
 }
 
 /// Leaks a string, because clap needs `'static` names. The generator is short-lived, so this is harmless.
-fn kept(text: &str) -> &'static str {
+fn leak(text: &str) -> &'static str {
     Box::leak(text.to_owned().into_boxed_str())
 }

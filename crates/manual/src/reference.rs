@@ -1,9 +1,9 @@
 //! Generates the tables of docs/reference.md, between their markers. The surrounding prose is edited directly.
 
-use crate::program::{Argument, Command, Program};
+use crate::program::{ArgumentDefinition, CliDefinitions, CommandDefinition};
 use anyhow::{Context, Result, bail};
 use std::fmt::Write;
-use systole_config::directives::{DIRECTIVES, Directive, Effect};
+use systole_config::directives::{DIRECTIVES, Directive, DirectiveSupport};
 use systole_config::{EXTENSIONS, ExtensionPlace};
 
 /// The path of the reference, relative to the workspace root.
@@ -13,13 +13,16 @@ pub const PAGE: &str = "docs/reference.md";
 ///
 /// # Errors
 /// A pair of markers is missing, or the text has an unknown marker.
-pub fn filled(text: &str, program: &Program) -> Result<String> {
+pub fn regenerate_tables(text: &str, program: &CliDefinitions) -> Result<String> {
     let tables = [
         ("commands", commands(program)),
         ("options", options(program)),
-        ("ha.cf", directives(|effect| matches!(effect, Effect::Works(_)))),
-        ("ha.cf-without-effect", directives(|effect| matches!(effect, Effect::Needless(_) | Effect::Missing(_)))),
-        ("ha.cf-refused", directives(|effect| matches!(effect, Effect::Refused(_)))),
+        ("ha.cf", directives(|effect| matches!(effect, DirectiveSupport::Works(_)))),
+        (
+            "ha.cf-without-effect",
+            directives(|effect| matches!(effect, DirectiveSupport::Needless(_) | DirectiveSupport::Missing(_))),
+        ),
+        ("ha.cf-refused", directives(|effect| matches!(effect, DirectiveSupport::Refused(_)))),
         ("ha.cf-words", extensions(&[ExtensionPlace::HaCf, ExtensionPlace::Services])),
         ("haresources-words", extensions(&[ExtensionPlace::Group, ExtensionPlace::Resource])),
         ("authkeys-words", extensions(&[ExtensionPlace::Authkeys])),
@@ -40,13 +43,13 @@ pub fn filled(text: &str, program: &Program) -> Result<String> {
 /// A command with the names of its parents, starting at the executable.
 struct NestedCommand<'a> {
     parents: Vec<&'a str>,
-    command: &'a Command,
+    command: &'a CommandDefinition,
     /// The command's exit statuses, or those of its parent if it documents none.
     status: String,
 }
 
 /// Lists all commands at any depth. Subcommands come before their parent.
-fn flatten<'a>(commands: &'a [Command], parents: &[&'a str], parent_status: &str) -> Vec<NestedCommand<'a>> {
+fn flatten<'a>(commands: &'a [CommandDefinition], parents: &[&'a str], parent_status: &str) -> Vec<NestedCommand<'a>> {
     let mut all = Vec::new();
     for command in commands {
         let status = status(command).unwrap_or_else(|| parent_status.to_owned());
@@ -59,7 +62,7 @@ fn flatten<'a>(commands: &'a [Command], parents: &[&'a str], parent_status: &str
 }
 
 /// Builds the table of commands, with their arguments and exit statuses.
-fn commands(program: &Program) -> String {
+fn commands(program: &CliDefinitions) -> String {
     let mut text = String::from("| command | what it does | exit status |\n| --- | --- | --- |\n");
     for NestedCommand { parents, command, status } in flatten(&program.commands, &[], "") {
         if command.commands.is_empty() {
@@ -71,7 +74,7 @@ fn commands(program: &Program) -> String {
 }
 
 /// Builds the table of options. Each option appears once, with all commands that accept it.
-fn options(program: &Program) -> String {
+fn options(program: &CliDefinitions) -> String {
     let mut rows: Vec<(String, String, Vec<String>)> = Vec::new();
     for NestedCommand { parents, command, .. } in flatten(&program.commands, &[], "") {
         let has_subcommands = !command.commands.is_empty();
@@ -85,7 +88,7 @@ fn options(program: &Program) -> String {
             if argument.global && !has_subcommands {
                 continue;
             }
-            let option = format!("`{}`", spelt(argument));
+            let option = format!("`{}`", argument_syntax(argument));
             let meaning = meaning(argument);
             match rows.iter_mut().find(|(known, text, _)| *known == option && *text == meaning) {
                 Some((.., names)) => names.push(name.clone()),
@@ -100,29 +103,29 @@ fn options(program: &Program) -> String {
     text
 }
 
-fn about(command: &Command) -> &str {
+fn about(command: &CommandDefinition) -> &str {
     command.about.as_deref().unwrap_or_default()
 }
 
 /// Extracts the sentence after "Exit status:" from the command's long help.
-fn status(command: &Command) -> Option<String> {
+fn status(command: &CommandDefinition) -> Option<String> {
     let long = command.long_about.as_deref()?.replace('\n', " ");
     let (_, rest) = long.split_once("Exit status: ")?;
     Some(rest.split(". ").next()?.trim_end_matches('.').to_owned())
 }
 
 /// Returns the command's name followed by its non-global arguments.
-fn usage(command: &Command) -> String {
+fn usage(command: &CommandDefinition) -> String {
     let mut text = command.name.clone();
     for argument in command.arguments.iter().filter(|argument| !argument.global) {
-        let word = spelt(argument);
+        let word = argument_syntax(argument);
         let word = if argument.many && argument.long.is_none() { format!("{word}...") } else { word };
         text.push_str(&if argument.required { format!(" {word}") } else { format!(" [{word}]") });
     }
     text
 }
 
-fn spelt(argument: &Argument) -> String {
+fn argument_syntax(argument: &ArgumentDefinition) -> String {
     let value = argument.value_names.first().cloned().unwrap_or_else(|| argument.id.to_uppercase());
     match (&argument.long, argument.takes_value, argument.value_optional) {
         (Some(long), true, true) => format!("--{long}[={value}]"),
@@ -132,7 +135,7 @@ fn spelt(argument: &Argument) -> String {
     }
 }
 
-fn meaning(argument: &Argument) -> String {
+fn meaning(argument: &ArgumentDefinition) -> String {
     let mut text = argument.help.clone().unwrap_or_default();
     if !argument.hide_choices && !argument.choices.is_empty() {
         let choices = argument.choices.iter().map(|choice| match &choice.help {
@@ -152,11 +155,11 @@ fn lower(text: &str) -> String {
     letters.next().map_or(String::new(), |first| first.to_lowercase().chain(letters).collect())
 }
 
-fn directives(wanted: impl Fn(Effect) -> bool) -> String {
+fn directives(wanted: impl Fn(DirectiveSupport) -> bool) -> String {
     let mut text = String::from("| line | meaning |\n| --- | --- |\n");
     let line = |d: &Directive| match (d.effect, d.example.starts_with(d.name)) {
         // The example shows the only supported value.
-        (Effect::Refused(_), true) => format!("`{}`, unless `{}`", d.name, d.example),
+        (DirectiveSupport::Refused(_), true) => format!("`{}`, unless `{}`", d.name, d.example),
         (_, true) => format!("`{}`", d.example),
         (_, false) => format!("`{}`", d.name),
     };

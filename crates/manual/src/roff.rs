@@ -4,17 +4,17 @@ use clap_mangen::roff::{Inline, Roff, bold, roman};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
 /// The metadata of a man page.
-pub(crate) struct Page<'a> {
+pub(crate) struct ManPage<'a> {
     pub name: &'a str,
     pub about: &'a str,
     pub version: &'a str,
     pub see: &'a str,
 }
 
-impl Page<'_> {
+impl ManPage<'_> {
     /// Renders the page with `markdown` as its body.
     pub fn of(&self, markdown: &str) -> Vec<u8> {
-        let mut writer = Writer { roff: Roff::new(), line: Vec::new(), place: Place::Text, strong: false };
+        let mut writer = RoffWriter { roff: Roff::new(), line: Vec::new(), place: BlockKind::Text, strong: false };
         let source = format!("systole {}", self.version);
         writer.roff.control("TH", [self.name, "5", &source]);
         writer.roff.control("SH", ["NAME"]).text([roman(format!("{} - {}", self.name, self.about))]);
@@ -29,7 +29,7 @@ impl Page<'_> {
 
 /// The kind of block being converted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum BlockKind {
     Text,
     /// A table header, which is omitted because rows become tagged paragraphs.
     Titles,
@@ -38,14 +38,14 @@ enum Place {
     Example,
 }
 
-struct Writer {
+struct RoffWriter {
     roff: Roff,
     line: Vec<Inline>,
-    place: Place,
+    place: BlockKind,
     strong: bool,
 }
 
-impl Writer {
+impl RoffWriter {
     fn event(&mut self, event: Event<'_>) {
         match event {
             Event::Start(Tag::Heading { .. } | Tag::Paragraph) => self.line.clear(),
@@ -55,21 +55,21 @@ impl Writer {
             Event::End(TagEnd::Item) => self.put("IP"),
             Event::Start(Tag::CodeBlock(_)) => {
                 self.roff.control("PP", []).control("nf", []).control("RS", []);
-                self.place = Place::Example;
+                self.place = BlockKind::Example;
             }
             Event::End(TagEnd::CodeBlock) => {
                 self.roff.control("RE", []).control("fi", []);
-                self.place = Place::Text;
+                self.place = BlockKind::Text;
             }
-            Event::Start(Tag::TableHead) => self.place = Place::Titles,
-            Event::Start(Tag::TableRow) => self.place = Place::Cell(0),
+            Event::Start(Tag::TableHead) => self.place = BlockKind::Titles,
+            Event::Start(Tag::TableRow) => self.place = BlockKind::Cell(0),
             Event::Start(Tag::TableCell) => self.line.clear(),
             Event::End(TagEnd::TableCell) => self.cell(),
-            Event::End(TagEnd::TableRow | TagEnd::TableHead) => self.place = Place::Text,
+            Event::End(TagEnd::TableRow | TagEnd::TableHead) => self.place = BlockKind::Text,
             Event::Start(Tag::Strong) => self.strong = true,
             Event::End(TagEnd::Strong) => self.strong = false,
             Event::Code(text) => self.line.push(bold(text.as_ref())),
-            Event::Text(text) if self.place == Place::Example => {
+            Event::Text(text) if self.place == BlockKind::Example => {
                 for line in text.lines() {
                     self.roff.text([roman(line)]);
                 }
@@ -96,14 +96,14 @@ impl Writer {
 
     /// Writes a table cell. The first cell of a row is the term, and the others are its description.
     fn cell(&mut self) {
-        let Place::Cell(number) = self.place else { return self.line.clear() };
+        let BlockKind::Cell(number) = self.place else { return self.line.clear() };
         if number == 0 {
             self.roff.control("TP", []);
         }
         if !self.line.is_empty() {
             self.roff.text(std::mem::take(&mut self.line));
         }
-        self.place = Place::Cell(number + 1);
+        self.place = BlockKind::Cell(number + 1);
     }
 }
 

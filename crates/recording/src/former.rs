@@ -7,11 +7,11 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use systole_core::record::Entry;
-use systole_core::{Answer, Body, Output, Sequence};
+use systole_core::record::RecordingEntry;
+use systole_core::{ClusterResponse, MessageBody, Output, Sequence};
 
 /// The fields of a JSON object, unparsed, because some numbers are too large for `serde_json::Value`.
-pub(super) type Fields = BTreeMap<String, Box<RawValue>>;
+pub(super) type RawFields = BTreeMap<String, Box<RawValue>>;
 
 /// Template of a current snapshot. `$name` is replaced by the field of that name in format 1.
 const CLUSTER: &str = r#"{"settings":$settings,
@@ -50,12 +50,12 @@ const HELD: &str =
 ///
 /// # Errors
 /// Fails if `head` is not a valid format 1 header.
-pub(super) fn head(mut head: Fields) -> Result<Entry, serde_json::Error> {
-    let mut origin: Fields = serde_json::from_str(text(&head, "origin"))?;
+pub(super) fn head(mut head: RawFields) -> Result<RecordingEntry, serde_json::Error> {
+    let mut origin: RawFields = serde_json::from_str(text(&head, "origin"))?;
     if let Some(middle) = origin.get_mut("middle") {
-        let mut fields: Fields = serde_json::from_str(middle.get())?;
+        let mut fields: RawFields = serde_json::from_str(middle.get())?;
         if let Some(cluster) = fields.get_mut("cluster") {
-            *cluster = today(cluster)?;
+            *cluster = migrate_snapshot(cluster)?;
         }
         *middle = to_raw_value(&fields)?;
     }
@@ -66,10 +66,10 @@ pub(super) fn head(mut head: Fields) -> Result<Entry, serde_json::Error> {
 }
 
 /// Converts a format 1 snapshot to the current format.
-fn today(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
-    let mut old: Fields = serde_json::from_str(picture.get())?;
-    let peers: BTreeMap<String, Fields> = serde_json::from_str(text(&old, "peers"))?;
-    let groups: Vec<Fields> = serde_json::from_str(text(&old, "groups"))?;
+fn migrate_snapshot(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
+    let mut old: RawFields = serde_json::from_str(picture.get())?;
+    let peers: BTreeMap<String, RawFields> = serde_json::from_str(text(&old, "peers"))?;
+    let groups: Vec<RawFields> = serde_json::from_str(text(&old, "groups"))?;
     let peers = peers.into_iter().map(|(name, old)| Ok((name, peer(old)?)));
     let peers = peers.collect::<Result<BTreeMap<_, _>, serde_json::Error>>()?;
     let groups = groups.into_iter().map(group).collect::<Result<Vec<_>, _>>()?;
@@ -89,10 +89,10 @@ fn today(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
     fill(CLUSTER, &old)
 }
 
-/// Resets the guard's acknowledged sequence numbers, which can be higher in format 1 (see [`is_same`]).
+/// Resets the guard's acknowledged sequence numbers, which can be higher in format 1 (see [`is_same_heartbeat`]).
 fn guard(before: &str) -> Result<Box<RawValue>, serde_json::Error> {
-    let mut guard: Fields = serde_json::from_str(before)?;
-    let mut peers: Vec<Fields> = serde_json::from_str(text(&guard, "peers"))?;
+    let mut guard: RawFields = serde_json::from_str(before)?;
+    let mut peers: Vec<RawFields> = serde_json::from_str(text(&guard, "peers"))?;
     for peer in &mut peers {
         peer.insert("named".to_owned(), to_raw_value(&(0, 0))?);
     }
@@ -100,7 +100,7 @@ fn guard(before: &str) -> Result<Box<RawValue>, serde_json::Error> {
     to_raw_value(&guard)
 }
 
-fn peer(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
+fn peer(mut old: RawFields) -> Result<Box<RawValue>, serde_json::Error> {
     let dialect = match text(&old, "systole") {
         "true" => r#""Claims""#,
         "false" => r#""Heartbeat""#,
@@ -117,7 +117,7 @@ fn peer(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
     fill(PEER, &old)
 }
 
-fn group(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
+fn group(mut old: RawFields) -> Result<Box<RawValue>, serde_json::Error> {
     let up = to_raw_value(&(text(&old, "here") == r#""running""#))?;
     old.insert("up".to_owned(), up);
     let standing = match (text(&old, "here"), text(&old, "looked"), text(&old, "leftover")) {
@@ -143,11 +143,11 @@ fn group(mut old: Fields) -> Result<Box<RawValue>, serde_json::Error> {
 
 /// Compares two heartbeats, ignoring the sequence numbers that they acknowledge. The first version acknowledged the
 /// last message of any kind; later versions acknowledge only heartbeats.
-pub(super) fn is_same(one: &Output, other: &Output) -> bool {
+pub(super) fn is_same_heartbeat(one: &Output, other: &Output) -> bool {
     let unnumbered = |output: &Output| {
-        let Output::Say(mut message) = output.clone() else { return None };
-        let Body::Status { beat: Some(beat), .. } = &mut message.body else { return None };
-        Arc::make_mut(beat).hears.iter_mut().for_each(|hears| hears.sequence = Sequence(0));
+        let Output::Send(mut message) = output.clone() else { return None };
+        let MessageBody::Status { beat: Some(beat), .. } = &mut message.body else { return None };
+        Arc::make_mut(beat).acks.iter_mut().for_each(|hears| hears.sequence = Sequence(0));
         Some(message)
     };
     unnumbered(one).is_some_and(|message| Some(message) == unnumbered(other))
@@ -157,7 +157,7 @@ pub(super) fn is_same(one: &Output, other: &Output) -> bool {
 pub(super) fn is_same_status(replayed: &Output, recorded: &Output, line: &[u8]) -> bool {
     let line = String::from_utf8_lossy(line);
     let recorded_part = |output: &Output| {
-        let Output::Answer { id, answer: Answer::Status(status) } = output else { return None };
+        let Output::Answer { id, answer: ClusterResponse::Status(status) } = output else { return None };
         let mut status = serde_json::to_value(status).ok()?;
         keep_fields_of(&line, &mut status);
         Some((*id, status))
@@ -181,7 +181,7 @@ fn owned((name, value): (&str, Box<RawValue>)) -> (String, Box<RawValue>) {
 }
 
 /// Returns the JSON text of a field, or `null` if it is missing.
-fn text<'a>(fields: &'a Fields, name: &str) -> &'a str {
+fn text<'a>(fields: &'a RawFields, name: &str) -> &'a str {
     fields.get(name).map_or("null", |value| value.get())
 }
 
@@ -191,7 +191,7 @@ fn with(name: &str, value: &str, object: &str) -> Result<Box<RawValue>, serde_js
     RawValue::from_string(more.unwrap_or_else(|| object.to_owned()))
 }
 
-fn fill(template: &str, fields: &Fields) -> Result<Box<RawValue>, serde_json::Error> {
+fn fill(template: &str, fields: &RawFields) -> Result<Box<RawValue>, serde_json::Error> {
     let mut parts = template.split('$');
     let mut filled = parts.next().unwrap_or_default().to_owned();
     for part in parts {

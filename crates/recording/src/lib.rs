@@ -15,7 +15,7 @@ use std::fmt;
 use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
 use systole_core::{Event, Input, Moment, Output};
 use wording::{RecordedRefusals, without_wording};
 
@@ -28,7 +28,7 @@ const BEFORE: usize = 5;
 
 /// The summary of a recording that replayed without a difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identical {
+pub struct ReplaySummary {
     pub inputs: u64,
     pub outputs: u64,
     /// Number of turns lost before this file began. `None` if the file begins at the start of the daemon.
@@ -39,10 +39,10 @@ pub struct Identical {
 
 /// The reason why a replay failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
+pub enum ReplayError {
     /// The core made a different decision.
     #[error("{0}")]
-    Differs(Box<Difference>),
+    Differs(Box<ReplayDifference>),
     /// The core made the same decision on a timer tick, but had not asked to be woken by that time.
     #[error(
         "line {line}: a timer produced {led_to:?} in the recording, but this version would not have woken up in \
@@ -58,10 +58,10 @@ pub enum Failure {
 
 /// The first turn whose replayed outputs differ from the recorded ones.
 #[derive(Debug)]
-pub struct Difference {
+pub struct ReplayDifference {
     pub line: u64,
-    pub recorded: Turn,
-    pub replayed: Turn,
+    pub recorded: RecordedTurn,
+    pub replayed: RecordedTurn,
     /// Index of the first output that differs.
     pub index: usize,
     /// The preceding inputs with their line numbers, oldest first.
@@ -74,7 +74,7 @@ pub struct Difference {
 ///
 /// # Errors
 /// Fails if the writer does.
-pub fn write(life: &[Entry], mut to: impl Write) -> std::io::Result<()> {
+pub fn write(life: &[RecordingEntry], mut to: impl Write) -> std::io::Result<()> {
     for entry in life {
         serde_json::to_writer(&mut to, entry)?;
         to.write_all(b"\n")?;
@@ -86,14 +86,14 @@ pub fn write(life: &[Entry], mut to: impl Write) -> std::io::Result<()> {
 ///
 /// # Errors
 /// Returns the first difference, or the line at which the file is damaged.
-pub fn replay(mut reader: impl BufRead) -> Result<Identical, Failure> {
+pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
     let (mut line, mut bytes) = (1, Vec::new());
-    let Some(Entry::Head(head)) = next(&mut reader, line, &mut bytes)? else {
+    let Some(RecordingEntry::Head(head)) = next(&mut reader, line, &mut bytes)? else {
         return Err(damaged(line, "not a recording: the header is missing; use a file written by `systoled --record`"));
     };
-    let Head { format, program, origin, .. } = *head;
-    let lost = if let Origin::Middle { lost, .. } = &origin { Some(*lost) } else { None };
-    let mut done = Identical { inputs: 0, outputs: 0, lost, end: None };
+    let RecordingHeader { format, program, origin, .. } = *head;
+    let lost = if let RecordingOrigin::Middle { lost, .. } = &origin { Some(*lost) } else { None };
+    let mut done = ReplaySummary { inputs: 0, outputs: 0, lost, end: None };
     let mut cluster = origin.cluster();
     let mut refusals = RecordedRefusals::of(&cluster);
     let mut before = VecDeque::new();
@@ -105,26 +105,26 @@ pub fn replay(mut reader: impl BufRead) -> Result<Identical, Failure> {
             Some(_) if done.end.is_some() => {
                 return Err(damaged(line, "unexpected data after the end of the recording"));
             }
-            Some(Entry::Head(_)) => {
+            Some(RecordingEntry::Head(_)) => {
                 return Err(damaged(line, "found a second header; split the file before this line"));
             }
-            Some(Entry::End { why }) => done.end = Some(why),
-            Some(Entry::Turn(recorded)) => {
+            Some(RecordingEntry::End { why }) => done.end = Some(why),
+            Some(RecordingEntry::Turn(recorded)) => {
                 let shown = (line, format!("at {} {:?}", seconds(&recorded), recorded.input));
                 done.inputs += 1;
                 done.outputs += recorded.outputs.len() as u64;
                 refusals.translate(&mut cluster, &recorded);
-                let replayed = Turn::take(&mut cluster, recorded.at, recorded.input.clone());
+                let replayed = RecordedTurn::take(&mut cluster, recorded.at, recorded.input.clone());
                 if let Some(index) = first_difference(&replayed, &recorded, format, &bytes) {
                     let before = before.drain(..).collect();
-                    let difference = Difference { line, recorded, replayed, index, before, program };
-                    return Err(Failure::Differs(Box::new(difference)));
+                    let difference = ReplayDifference { line, recorded, replayed, index, before, program };
+                    return Err(ReplayError::Differs(Box::new(difference)));
                 }
                 if recorded.input == Input::Tick
                     && (woken..awake).contains(&recorded.at)
                     && let Some(led_to) = decisions(&recorded).next()
                 {
-                    return Err(Failure::Oversleeps { line, led_to: Box::new(led_to.clone()) });
+                    return Err(ReplayError::Oversleeps { line, led_to: Box::new(led_to.clone()) });
                 }
                 (woken, awake) = (sleep(&recorded).unwrap_or(woken), sleep(&replayed).unwrap_or(awake));
                 before.push_back(shown);
@@ -137,7 +137,7 @@ pub fn replay(mut reader: impl BufRead) -> Result<Identical, Failure> {
 }
 
 /// Returns the index of the first output that differs in more than wording. `line` is the text of the recorded turn.
-fn first_difference(replayed: &Turn, recorded: &Turn, format: u32, line: &[u8]) -> Option<usize> {
+fn first_difference(replayed: &RecordedTurn, recorded: &RecordedTurn, format: u32, line: &[u8]) -> Option<usize> {
     let pairs = decisions(replayed).zip(decisions(recorded));
     let same = pairs.take_while(|(replayed, recorded)| is_same_decision(replayed, recorded, format, line)).count();
     (same < decisions(replayed).count().max(decisions(recorded).count())).then_some(same)
@@ -147,26 +147,26 @@ fn is_same_decision(replayed: &Output, recorded: &Output, format: u32, line: &[u
     let mut replayed = without_wording(replayed);
     let recorded = without_wording(recorded);
     // Older versions recorded no typed cause.
-    if let Output::Tell(Event::Group { cause: None, .. }) = recorded
-        && let Output::Tell(Event::Group { cause, .. }) = &mut replayed
+    if let Output::Report(Event::Group { cause: None, .. }) = recorded
+        && let Output::Report(Event::Group { cause, .. }) = &mut replayed
     {
         *cause = None;
     }
     replayed == recorded
         || former::is_same_status(&replayed, &recorded, line)
-        || format == 1 && former::is_same(&replayed, &recorded)
+        || format == 1 && former::is_same_heartbeat(&replayed, &recorded)
 }
 
-fn decisions(turn: &Turn) -> impl Iterator<Item = &Output> {
+fn decisions(turn: &RecordedTurn) -> impl Iterator<Item = &Output> {
     turn.outputs.iter().filter(|output| !matches!(output, Output::SleepUntil(_)))
 }
 
-fn sleep(turn: &Turn) -> Option<Moment> {
+fn sleep(turn: &RecordedTurn) -> Option<Moment> {
     turn.outputs.iter().find_map(|output| if let Output::SleepUntil(at) = output { Some(*at) } else { None })
 }
 
 /// Parses the next line and leaves its text in `bytes`. Returns `None` at the end of the file.
-fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Option<Entry>, Failure> {
+fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Option<RecordingEntry>, ReplayError> {
     bytes.clear();
     reader.by_ref().take(LINE_MAX).read_until(b'\n', bytes)?;
     match bytes.last() {
@@ -190,9 +190,9 @@ fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Opt
 }
 
 /// Parses the header, migrating an older format. The format is checked first, so a newer one gives a clear error.
-fn head(bytes: &[u8]) -> Result<Entry, Failure> {
+fn head(bytes: &[u8]) -> Result<RecordingEntry, ReplayError> {
     let broken = |e: serde_json::Error| damaged(1, &format!("invalid entry ({e}). {DAMAGE_ADVICE}"));
-    let line: Result<BTreeMap<String, former::Fields>, _> = serde_json::from_slice(bytes);
+    let line: Result<BTreeMap<String, former::RawFields>, _> = serde_json::from_slice(bytes);
     let Some(head) = line.ok().and_then(|mut line| line.remove("head")) else {
         return serde_json::from_slice(bytes).map_err(broken);
     };
@@ -211,15 +211,15 @@ fn head(bytes: &[u8]) -> Result<Entry, Failure> {
     }
 }
 
-fn damaged(line: u64, what: &str) -> Failure {
-    Failure::Damaged { line, what: what.to_owned() }
+fn damaged(line: u64, what: &str) -> ReplayError {
+    ReplayError::Damaged { line, what: what.to_owned() }
 }
 
-fn seconds(turn: &Turn) -> String {
+fn seconds(turn: &RecordedTurn) -> String {
     format!("{:.9} s", turn.at.0 as f64 / 1e9)
 }
 
-impl fmt::Display for Identical {
+impl fmt::Display for ReplaySummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} inputs, {} outputs, identical", self.inputs, self.outputs)?;
         match self.lost {
@@ -231,7 +231,7 @@ impl fmt::Display for Identical {
     }
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for ReplayDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (line, input) in &self.before {
             writeln!(f, "  line {line}: {input}")?;
@@ -249,15 +249,15 @@ impl fmt::Display for Difference {
 ///
 /// The exit status is 0 if the replay is identical, 1 if it differs, and 2 if the file cannot be replayed.
 pub fn main(file: &Path, mine: &str) -> ExitCode {
-    let opened = std::fs::File::open(file).map_err(Failure::from);
+    let opened = std::fs::File::open(file).map_err(ReplayError::from);
     match opened.and_then(|opened| replay(std::io::BufReader::new(opened))) {
         Ok(identical) => {
             println!("{}: {identical}", file.display());
             ExitCode::SUCCESS
         }
-        Err(failure @ (Failure::Differs(_) | Failure::Oversleeps { .. })) => {
+        Err(failure @ (ReplayError::Differs(_) | ReplayError::Oversleeps { .. })) => {
             println!("{}: not identical\n{failure}", file.display());
-            if let Failure::Differs(difference) = &failure
+            if let ReplayError::Differs(difference) = &failure
                 && difference.program != mine
             {
                 let theirs = &difference.program;

@@ -1,12 +1,12 @@
 //! Tests with recordings of released versions. See tape.rs in systole-sim for recordings of simulated nodes.
 #![allow(clippy::panic)]
 
-use super::{Entry, Failure, Identical, Input, Origin, Turn, next, replay, write};
-use systole_core::{Ask, AskId};
+use super::{Input, RecordedTurn, RecordingEntry, RecordingOrigin, ReplayError, ReplaySummary, next, replay, write};
+use systole_core::{ClusterRequest, RequestId};
 
 /// These recordings were written by the first released version. Each starts with a snapshot of a running node.
 #[test]
-fn pictures_of_format_1_are_understood() {
+fn format_1_snapshots_replay_identically() {
     for (name, recording) in [
         ("alone", include_str!("../recordings/alone.jsonl")),
         ("before a Heartbeat", include_str!("../recordings/before-a-heartbeat.jsonl")),
@@ -22,17 +22,24 @@ fn pictures_of_format_1_are_understood() {
 fn a_status_may_have_fields_that_the_recording_lacks() -> Result<(), Box<dyn std::error::Error>> {
     let recording = include_str!("../recordings/serving.jsonl");
     let (mut rest, mut bytes) = (recording.as_bytes(), Vec::new());
-    let Some(Entry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
+    let Some(RecordingEntry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
     let mut cluster = head.origin.cluster();
-    while let Some(Entry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {
-        Turn::take(&mut cluster, turn.at, turn.input);
-        let asked = Turn::take(&mut cluster.clone(), turn.at, Input::Asked { id: AskId(1), ask: Ask::Status });
-        let line = serde_json::to_string(&Entry::Turn(asked))?;
+    while let Some(RecordingEntry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {
+        RecordedTurn::take(&mut cluster, turn.at, turn.input);
+        let asked = RecordedTurn::take(
+            &mut cluster.clone(),
+            turn.at,
+            Input::Requested { id: RequestId(1), ask: ClusterRequest::Status },
+        );
+        let line = serde_json::to_string(&RecordingEntry::Turn(asked))?;
         if line.contains(r#""starting":[""#) {
             let with =
                 |line: String| replay(format!("{}{line}\n", &recording[..recording.len() - rest.len()]).as_bytes());
             with(line.replace(r#""starting":"#, r#""unknown":"#))?;
-            assert!(matches!(with(line.replace(r#""starting":[""#, r#""starting":["x"#)), Err(Failure::Differs(_))));
+            assert!(matches!(
+                with(line.replace(r#""starting":[""#, r#""starting":["x"#)),
+                Err(ReplayError::Differs(_))
+            ));
             return Ok(());
         }
     }
@@ -46,13 +53,13 @@ const RELEASED: [&str; 3] = [
     include_str!("../recordings/release-2f61f0ea.jsonl"),
 ];
 
-fn replay_edited(recording: &str, old: &str, new: &str) -> Result<Identical, Failure> {
+fn replay_edited(recording: &str, old: &str, new: &str) -> Result<ReplaySummary, ReplayError> {
     assert!(recording.contains(old), "{old}");
     replay(recording.replace(old, new).as_bytes())
 }
 
 #[test]
-fn recordings_of_released_versions_match_whatever_their_wording() -> Result<(), Failure> {
+fn recordings_of_released_versions_match_whatever_their_wording() -> Result<(), ReplayError> {
     for recording in RELEASED {
         assert_eq!(replay(recording.as_bytes())?.inputs, recording.lines().count() as u64 - 1);
         replay_edited(recording, "beta is ", "reworded: beta is ")?;
@@ -62,7 +69,7 @@ fn recordings_of_released_versions_match_whatever_their_wording() -> Result<(), 
 
 #[test]
 fn a_different_decision_is_found_in_recordings_of_released_versions() {
-    let differs = |recording, old, new| matches!(replay_edited(recording, old, new), Err(Failure::Differs(_)));
+    let differs = |recording, old, new| matches!(replay_edited(recording, old, new), Err(ReplayError::Differs(_)));
     for recording in RELEASED {
         for (old, new) in [
             (r#""change":"refused""#, r#""change":"failed""#),
@@ -81,20 +88,20 @@ fn a_different_decision_is_found_in_recordings_of_released_versions() {
 fn a_reworded_refusal_in_a_snapshot_is_not_logged_again() -> Result<(), Box<dyn std::error::Error>> {
     let mut rest = RELEASED[2].as_bytes();
     let mut bytes = Vec::new();
-    let Some(Entry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
+    let Some(RecordingEntry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
     let mut cluster = head.origin.clone().cluster();
     let mut reworded = 0;
-    while let Some(Entry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {
-        Turn::take(&mut cluster, turn.at, turn.input);
+    while let Some(RecordingEntry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {
+        RecordedTurn::take(&mut cluster, turn.at, turn.input);
         let mut snapshot = Box::new(cluster.clone());
         for (group, text) in cluster.logged_refusals() {
             snapshot.reword_refusal(group, &text, &text.to_uppercase());
             reworded += 1;
         }
         let mut head = head.clone();
-        head.origin = Origin::Middle { lost: 0, cluster: snapshot };
+        head.origin = RecordingOrigin::Middle { lost: 0, cluster: snapshot };
         let mut recording = Vec::new();
-        write(&[Entry::Head(head)], &mut recording)?;
+        write(&[RecordingEntry::Head(head)], &mut recording)?;
         recording.extend_from_slice(rest);
         replay(recording.as_slice())?;
     }

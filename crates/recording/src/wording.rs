@@ -1,36 +1,39 @@
 //! Keeps the wording of messages out of a replay, so that a recording still matches after a message is reworded.
 
 use systole_core::output::{FenceStep, GroupChange};
-use systole_core::record::Turn;
-use systole_core::{Answer, Cluster, Event, GroupId, Output, Status};
+use systole_core::record::RecordedTurn;
+use systole_core::{Cluster, ClusterResponse, ClusterStatus, Event, GroupId, Output};
 
 /// Returns the output with every sentence of the core emptied. Whether a sentence is present at all is preserved.
 pub(super) fn without_wording(output: &Output) -> Output {
     let mut output = output.clone();
     match &mut output {
-        Output::Tell(
+        Output::Report(
             Event::Group { why: text, .. }
             | Event::Rule { why: text, .. }
             | Event::Fence { step: FenceStep::Failed { why: text }, .. }
             | Event::AssertionFailed { what: text, .. },
         )
-        | Output::Answer { answer: Answer::Done { said: text } | Answer::Refused { why: text }, .. } => text.clear(),
-        Output::Answer { answer: Answer::Status(status), .. } => clear_status(status),
+        | Output::Answer {
+            answer: ClusterResponse::Done { said: text } | ClusterResponse::Refused { why: text },
+            ..
+        } => text.clear(),
+        Output::Answer { answer: ClusterResponse::Status(status), .. } => clear_status(status),
         _ => {}
     }
     output
 }
 
-fn clear_status(status: &mut Status) {
+fn clear_status(status: &mut ClusterStatus) {
     let mut texts: Vec<&mut String> = status.media.iter_mut().map(|link| &mut link.detail).collect();
-    if let Some(quorum) = &mut status.voices {
-        texts.extend(quorum.voices.iter_mut().filter_map(|voter| voter.trouble.as_mut()));
+    if let Some(quorum) = &mut status.quorum {
+        texts.extend(quorum.voters.iter_mut().filter_map(|voter| voter.trouble.as_mut()));
     }
     for group in &mut status.groups {
         texts.push(&mut group.why);
         texts.extend(group.left_failed.as_mut());
         texts.extend(group.follows.as_mut().map(|follows| &mut follows.said));
-        if let Some(replica) = &mut group.copy {
+        if let Some(replica) = &mut group.replica {
             texts.extend([&mut replica.frozen, &mut replica.outdated, &mut replica.trouble].into_iter().flatten());
         }
     }
@@ -49,12 +52,12 @@ impl RecordedRefusals {
     }
 
     /// Translates the refusals that the core would repeat in the turn `recorded`, before that turn is replayed.
-    pub(super) fn translate(&mut self, cluster: &mut Cluster, recorded: &Turn) {
+    pub(super) fn translate(&mut self, cluster: &mut Cluster, recorded: &RecordedTurn) {
         self.0.retain(|refusal| cluster.logged_refusals().contains(refusal));
         if self.0.is_empty() {
             return;
         }
-        let trial = Turn::take(&mut cluster.clone(), recorded.at, recorded.input.clone());
+        let trial = RecordedTurn::take(&mut cluster.clone(), recorded.at, recorded.input.clone());
         for (group, reworded) in refusals(&trial) {
             if refusals(recorded).all(|(logged, _)| logged != group)
                 && let Some(index) = self.0.iter().position(|(known, _)| *known == group)
@@ -65,9 +68,9 @@ impl RecordedRefusals {
     }
 }
 
-fn refusals(turn: &Turn) -> impl Iterator<Item = (GroupId, &str)> {
+fn refusals(turn: &RecordedTurn) -> impl Iterator<Item = (GroupId, &str)> {
     turn.outputs.iter().filter_map(|output| match output {
-        Output::Tell(Event::Group { group, change: GroupChange::Refused, why, .. }) => Some((*group, why.as_str())),
+        Output::Report(Event::Group { group, change: GroupChange::Refused, why, .. }) => Some((*group, why.as_str())),
         _ => None,
     })
 }

@@ -16,43 +16,43 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 const QUOTED_LINES: usize = 3;
 
 #[derive(Debug)]
-pub struct Program {
+pub struct ExternalProgram {
     name: String,
     command: Command,
     timeout: Duration,
 }
 
-impl Program {
-    pub fn privileged(path: impl AsRef<Path>) -> Program {
-        Program::new(path.as_ref(), Command::new(path.as_ref()))
+impl ExternalProgram {
+    pub fn privileged(path: impl AsRef<Path>) -> ExternalProgram {
+        ExternalProgram::new(path.as_ref(), Command::new(path.as_ref()))
     }
 
     /// Prepares a program that runs as the current account, with its supplementary groups and no way back to root.
-    pub fn unprivileged(path: impl AsRef<Path>) -> Program {
+    pub fn unprivileged(path: impl AsRef<Path>) -> ExternalProgram {
         let Account { uid, gid } = Account::current();
         let mut command = Command::new("setpriv");
         command.args([format!("--reuid={}", uid.as_raw()), format!("--regid={}", gid.as_raw())]);
         command.arg("--init-groups").arg(path.as_ref());
-        Program::new(path.as_ref(), command)
+        ExternalProgram::new(path.as_ref(), command)
     }
 
-    fn new(path: &Path, mut command: Command) -> Program {
+    fn new(path: &Path, mut command: Command) -> ExternalProgram {
         command.env_clear().env("PATH", PATH).env("LC_ALL", "C").current_dir("/").stdin(Stdio::null());
-        Program { name: crate::files::name(path), command, timeout: Duration::from_secs(60) }
+        ExternalProgram { name: crate::files::name(path), command, timeout: Duration::from_secs(60) }
     }
 
-    pub fn arg(self, argument: impl AsRef<OsStr>) -> Program {
+    pub fn arg(self, argument: impl AsRef<OsStr>) -> ExternalProgram {
         self.args([argument])
     }
 
-    pub fn args(mut self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> Program {
+    pub fn args(mut self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> ExternalProgram {
         self.command.args(arguments);
         self
     }
 
     /// Sets how long the program may print nothing before it is killed.
-    pub fn timeout(self, timeout: Duration) -> Program {
-        Program { timeout, ..self }
+    pub fn timeout(self, timeout: Duration) -> ExternalProgram {
+        ExternalProgram { timeout, ..self }
     }
 
     /// Starts the program and discards its output.
@@ -84,7 +84,7 @@ impl Program {
     }
 
     fn run(self, mut consume: impl FnMut(&str) -> ControlFlow<()>) -> Result<()> {
-        let Program { name, mut command, timeout } = self;
+        let ExternalProgram { name, mut command, timeout } = self;
         let (reader, writer) = std::io::pipe().context("run", &name)?;
         command.stdout(writer.try_clone().context("run", &name)?).stderr(writer);
         let mut child = as_root(|| command.spawn().context("run", &name))?;
@@ -126,6 +126,6 @@ impl Program {
 /// Runs this executable again in a session of its own, where it survives when the daemon kills the calling verb.
 pub fn in_background(arguments: &[&str]) -> Result<()> {
     let executable = std::env::current_exe().context("read", "/proc/self/exe")?;
-    let mut setsid = Program::privileged("setsid").arg("--fork").arg(executable).args(arguments).spawn()?;
+    let mut setsid = ExternalProgram::privileged("setsid").arg("--fork").arg(executable).args(arguments).spawn()?;
     setsid.wait().context("wait for", "setsid").map(drop)
 }

@@ -1,6 +1,6 @@
 //! File operations that survive a power failure and can be repeated after an interruption.
 
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::{IoContext, Result, SystemError};
 use std::fs::{self, File, TryLockError};
 use std::io::{ErrorKind, Write};
@@ -40,7 +40,7 @@ pub fn is_writable(path: &Path) -> bool {
     use rustix::fs::{Access, AtFlags, CWD, accessat};
     // Older kernels cannot check the effective IDs.
     match accessat(CWD, path, Access::WRITE_OK, AtFlags::EACCESS) {
-        Err(rustix::io::Errno::NOSYS) => Program::unprivileged("test").arg("-w").arg(path).output().is_ok(),
+        Err(rustix::io::Errno::NOSYS) => ExternalProgram::unprivileged("test").arg("-w").arg(path).output().is_ok(),
         result => result.is_ok(),
     }
 }
@@ -120,7 +120,7 @@ pub fn link(path: &Path, target: &Path) -> Result<()> {
 pub fn copy(from: &Path, to: &Path) -> Result<()> {
     let partial = to.with_added_extension("systole-new");
     remove(&partial)?;
-    Program::unprivileged("cp").arg("-aT").args([from, &partial]).timeout(COPY_TIMEOUT).output()?;
+    ExternalProgram::unprivileged("cp").arg("-aT").args([from, &partial]).timeout(COPY_TIMEOUT).output()?;
     if partial.is_dir() {
         rustix::fs::syncfs(File::open(&partial).context("open", &partial)?).context("sync", &partial)?;
     }
@@ -151,7 +151,7 @@ pub fn lock(path: &Path) -> Result<File> {
 
 /// The content of some files before a setup changes them.
 #[derive(Debug)]
-pub struct Snapshot(Vec<(PathBuf, Option<SavedFile>)>);
+pub struct FileSnapshot(Vec<(PathBuf, Option<SavedFile>)>);
 
 #[derive(Debug)]
 struct SavedFile {
@@ -159,14 +159,14 @@ struct SavedFile {
     mode: u32,
 }
 
-impl Snapshot {
-    pub fn take(paths: impl IntoIterator<Item = PathBuf>) -> Result<Snapshot> {
+impl FileSnapshot {
+    pub fn take(paths: impl IntoIterator<Item = PathBuf>) -> Result<FileSnapshot> {
         let save = |path: PathBuf| {
             let Ok(metadata) = path.metadata() else { return Ok((path, None)) };
             let content = fs::read(&path).context("read", &path)?;
             Ok((path, Some(SavedFile { content, mode: metadata.mode() })))
         };
-        paths.into_iter().map(save).collect::<Result<_>>().map(Snapshot)
+        paths.into_iter().map(save).collect::<Result<_>>().map(FileSnapshot)
     }
 
     /// Puts each file back, and removes those that did not exist.
@@ -190,7 +190,7 @@ mod tests {
         let [file, alias, added] = ["file", "alias", "added"].map(|name| directory.path().join(name));
         write(&file, b"caf\xe9\nb", 0o600).unwrap();
         link(&alias, &file).unwrap();
-        let snapshot = Snapshot::take([alias.clone(), added.clone()]).unwrap();
+        let snapshot = FileSnapshot::take([alias.clone(), added.clone()]).unwrap();
         edit_lines(&alias, |lines| lines.insert(0, b"a".to_vec())).unwrap();
         touch(&added).unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"a\ncaf\xe9\nb");

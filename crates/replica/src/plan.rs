@@ -2,7 +2,7 @@
 
 /// The local log compared with the primary's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Relation {
+pub enum LogRelation {
     /// The primary's log continues the local one, byte for byte.
     Prefix,
     /// According to the timeline history the primary has everything, but it has deleted the log that would prove it.
@@ -17,7 +17,7 @@ pub enum Relation {
 ///
 /// Without such a reason, a diverged tail holds only commits that were still waiting for the replica.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Evidence {
+pub struct CommitEvidence {
     /// The peer was promoted by an override.
     pub overridden: bool,
     /// This node was the replica, and has acknowledged everything that it received.
@@ -36,25 +36,25 @@ pub enum OldData {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plan {
+pub enum RejoinPlan {
     Follow,
     Rewind,
     Rebuild(OldData),
 }
 
-impl Plan {
-    pub fn choose(relation: Relation, evidence: Evidence, rebuild_requested: bool) -> Plan {
+impl RejoinPlan {
+    pub fn choose(relation: LogRelation, evidence: CommitEvidence, rebuild_requested: bool) -> RejoinPlan {
         let may_have_commits = match relation {
-            Relation::Prefix => false,
-            Relation::OutOfReach => evidence.overridden,
-            Relation::Diverged { .. } => evidence.overridden || evidence.was_replica || evidence.unwaited_commits,
-            Relation::Unrelated => true,
+            LogRelation::Prefix => false,
+            LogRelation::OutOfReach => evidence.overridden,
+            LogRelation::Diverged { .. } => evidence.overridden || evidence.was_replica || evidence.unwaited_commits,
+            LogRelation::Unrelated => true,
         };
         match relation {
-            _ if may_have_commits => Plan::Rebuild(OldData::Preserve),
-            Relation::Prefix if !rebuild_requested => Plan::Follow,
-            Relation::Diverged { rewindable: true } if !rebuild_requested => Plan::Rewind,
-            _ => Plan::Rebuild(OldData::Discard),
+            _ if may_have_commits => RejoinPlan::Rebuild(OldData::Preserve),
+            LogRelation::Prefix if !rebuild_requested => RejoinPlan::Follow,
+            LogRelation::Diverged { rewindable: true } if !rebuild_requested => RejoinPlan::Rewind,
+            _ => RejoinPlan::Rebuild(OldData::Discard),
         }
     }
 }
@@ -62,25 +62,25 @@ impl Plan {
 #[cfg(test)]
 #[test]
 fn the_cheapest_plan_that_discards_no_commit_is_chosen() {
-    let none = Evidence::default();
-    let overridden = Evidence { overridden: true, ..none };
-    let replica = Evidence { was_replica: true, ..none };
-    let unwaited = Evidence { unwaited_commits: true, ..none };
-    let (preserve, discard) = (Plan::Rebuild(OldData::Preserve), Plan::Rebuild(OldData::Discard));
-    let diverged = Relation::Diverged { rewindable: true };
+    let none = CommitEvidence::default();
+    let overridden = CommitEvidence { overridden: true, ..none };
+    let replica = CommitEvidence { was_replica: true, ..none };
+    let unwaited = CommitEvidence { unwaited_commits: true, ..none };
+    let (preserve, discard) = (RejoinPlan::Rebuild(OldData::Preserve), RejoinPlan::Rebuild(OldData::Discard));
+    let diverged = LogRelation::Diverged { rewindable: true };
     for (relation, evidence, automatic, requested) in [
-        (Relation::Prefix, replica, Plan::Follow, discard),
-        (Relation::Prefix, overridden, Plan::Follow, discard),
-        (Relation::OutOfReach, replica, discard, discard),
-        (Relation::OutOfReach, overridden, preserve, preserve),
-        (diverged, none, Plan::Rewind, discard),
+        (LogRelation::Prefix, replica, RejoinPlan::Follow, discard),
+        (LogRelation::Prefix, overridden, RejoinPlan::Follow, discard),
+        (LogRelation::OutOfReach, replica, discard, discard),
+        (LogRelation::OutOfReach, overridden, preserve, preserve),
+        (diverged, none, RejoinPlan::Rewind, discard),
         (diverged, overridden, preserve, preserve),
         (diverged, replica, preserve, preserve),
         (diverged, unwaited, preserve, preserve),
-        (Relation::Diverged { rewindable: false }, none, discard, discard),
-        (Relation::Unrelated, none, preserve, preserve),
+        (LogRelation::Diverged { rewindable: false }, none, discard, discard),
+        (LogRelation::Unrelated, none, preserve, preserve),
     ] {
-        let plans = [false, true].map(|requested| Plan::choose(relation, evidence, requested));
+        let plans = [false, true].map(|requested| RejoinPlan::choose(relation, evidence, requested));
         assert_eq!(plans, [automatic, requested], "{relation:?} {evidence:?}");
     }
 }

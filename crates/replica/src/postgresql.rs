@@ -30,14 +30,14 @@ mod software;
 mod wal;
 mod watermark;
 
-use crate::protocol::{self, Driver, Report, Request, SyncState};
-use cluster::Cluster;
+use crate::protocol::{self, Driver, DriverReport, DriverSyncState, VerbEnvironment};
+use cluster::PgCluster;
 use error::{Error, Result};
-use finding::Finding;
+use finding::PgFinding;
 use std::process::ExitCode;
 
 pub fn run(name: Option<&str>, verb: &str) -> ExitCode {
-    let cluster = Cluster::find(name).and_then(|cluster| {
+    let cluster = PgCluster::find(name).and_then(|cluster| {
         if !cluster.is_set_up() && !matches!(verb, "setup" | "check" | "remove") {
             return Err(Error::NotSetUp(cluster.id()));
         }
@@ -59,9 +59,9 @@ pub fn run(name: Option<&str>, verb: &str) -> ExitCode {
     }
 }
 
-impl Driver for Cluster {
+impl Driver for PgCluster {
     type Error = Error;
-    type Finding = Finding;
+    type Finding = PgFinding;
 
     fn start(&self) -> Result<()> {
         primary::start(self)
@@ -75,7 +75,7 @@ impl Driver for Cluster {
         monitor::is_primary(self)
     }
 
-    fn fit(&self, request: &Request, report: &mut Report<Finding>) -> Result<SyncState> {
+    fn fit(&self, request: &VerbEnvironment, report: &mut DriverReport<PgFinding>) -> Result<DriverSyncState> {
         monitor::fit(self, request, report)
     }
 
@@ -87,7 +87,7 @@ impl Driver for Cluster {
         primary::both(self)
     }
 
-    fn rejoin(&self, request: &Request) -> Result<()> {
+    fn rejoin(&self, request: &VerbEnvironment) -> Result<()> {
         rejoin::rejoin(self, request)
     }
 
@@ -95,15 +95,15 @@ impl Driver for Cluster {
         rejoin::request_rebuild(self)
     }
 
-    fn setup(&self, request: &Request) -> Result<()> {
+    fn setup(&self, request: &VerbEnvironment) -> Result<()> {
         setup::setup(self, request)
     }
 
-    fn remove(&self, request: &Request) -> Result<()> {
+    fn remove(&self, request: &VerbEnvironment) -> Result<()> {
         setup::remove(self, request)
     }
 
-    fn check(&self, request: &Request) -> Result<Vec<Finding>> {
+    fn check(&self, request: &VerbEnvironment) -> Result<Vec<PgFinding>> {
         monitor::check(self, request)
     }
 }

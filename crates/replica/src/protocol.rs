@@ -21,23 +21,27 @@ pub trait Driver {
     /// Answers `status`. An error means hung or unknown, and never stopped.
     fn is_primary(&self) -> Result<bool, Self::Error>;
     /// Observes the replication. The daemon gets `report` also after an error.
-    fn fit(&self, request: &Request, report: &mut Report<Self::Finding>) -> Result<SyncState, Self::Error>;
+    fn fit(
+        &self,
+        request: &VerbEnvironment,
+        report: &mut DriverReport<Self::Finding>,
+    ) -> Result<DriverSyncState, Self::Error>;
     /// Lets the primary commit without the replica.
     fn alone(&self) -> Result<(), Self::Error>;
     /// Makes commits wait for the replica again.
     fn both(&self) -> Result<(), Self::Error>;
     /// Becomes a replica of the peer.
-    fn rejoin(&self, request: &Request) -> Result<(), Self::Error>;
+    fn rejoin(&self, request: &VerbEnvironment) -> Result<(), Self::Error>;
     /// Stops replicating, and makes the next `rejoin` take a new copy.
     fn rebuild(&self) -> Result<(), Self::Error>;
-    fn setup(&self, request: &Request) -> Result<(), Self::Error>;
+    fn setup(&self, request: &VerbEnvironment) -> Result<(), Self::Error>;
     /// Undoes `setup`, and deletes no data.
-    fn remove(&self, request: &Request) -> Result<(), Self::Error>;
-    fn check(&self, request: &Request) -> Result<Vec<Self::Finding>, Self::Error>;
+    fn remove(&self, request: &VerbEnvironment) -> Result<(), Self::Error>;
+    fn check(&self, request: &VerbEnvironment) -> Result<Vec<Self::Finding>, Self::Error>;
 }
 
 /// The variables that the daemon passes to a verb.
-pub struct Request {
+pub struct VerbEnvironment {
     pub peer: String,
     /// Addresses that may be the peer's. This node's own are among them.
     pub peer_hosts: Vec<String>,
@@ -52,10 +56,10 @@ pub struct Request {
     pub is_current: bool,
 }
 
-impl Request {
-    fn from_environment() -> Request {
+impl VerbEnvironment {
+    fn from_environment() -> VerbEnvironment {
         let get = |name| std::env::var(name).unwrap_or_default();
-        Request {
+        VerbEnvironment {
             peer: get("HA_PEER"),
             peer_hosts: get("HA_PEER_HOSTS").split_whitespace().map(str::to_owned).collect(),
             is_home: get("HA_CURHOST") == get("HA_HOME"),
@@ -68,24 +72,24 @@ impl Request {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SyncState {
+pub enum DriverSyncState {
     InSync,
     Behind { bytes: u64 },
     Disconnected,
 }
 
-impl Display for SyncState {
+impl Display for DriverSyncState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SyncState::InSync => f.write_str("complete"),
-            SyncState::Behind { bytes } => write!(f, "behind {bytes}"),
-            SyncState::Disconnected => f.write_str("unknown"),
+            DriverSyncState::InSync => f.write_str("complete"),
+            DriverSyncState::Behind { bytes } => write!(f, "behind {bytes}"),
+            DriverSyncState::Disconnected => f.write_str("unknown"),
         }
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub enum DriverSeverity {
     /// The replica cannot be promoted promptly, so a switchover is refused.
     Blocker,
     /// Commits could be lost or freeze, so the pair is degraded.
@@ -95,12 +99,12 @@ pub enum Severity {
 
 /// A problem, displayed as its cause and then its fix.
 pub trait Finding: Display {
-    fn severity(&self) -> Severity;
+    fn severity(&self) -> DriverSeverity;
 }
 
 /// The details that `fit` prints before its answer.
 #[derive(Debug)]
-pub struct Report<F> {
+pub struct DriverReport<F> {
     pub identity: Option<String>,
     /// The timeline and offset at which the local log ends.
     pub position: Option<(u32, u64)>,
@@ -113,9 +117,9 @@ pub struct Report<F> {
     pub findings: Vec<F>,
 }
 
-impl<F: Finding> Report<F> {
+impl<F: Finding> DriverReport<F> {
     fn new() -> Self {
-        Report {
+        DriverReport {
             identity: None,
             position: None,
             is_origin: false,
@@ -145,9 +149,9 @@ impl<F: Finding> Report<F> {
         self.findings.sort_by_key(F::severity);
         for finding in self.findings {
             let key = match finding.severity() {
-                Severity::Blocker if !self.is_primary => "blocker",
-                Severity::Blocker | Severity::Risk => "risk",
-                Severity::Note => "note",
+                DriverSeverity::Blocker if !self.is_primary => "blocker",
+                DriverSeverity::Blocker | DriverSeverity::Risk => "risk",
+                DriverSeverity::Note => "note",
             };
             print(format_args!("{key}: {finding}"));
         }
@@ -155,7 +159,7 @@ impl<F: Finding> Report<F> {
 }
 
 pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
-    let request = Request::from_environment();
+    let request = VerbEnvironment::from_environment();
     finish(match verb {
         "status" => return status(driver.is_primary()),
         "start" => driver.start(),
@@ -173,7 +177,7 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
             }
         }),
         "fit" => {
-            let mut report = Report::new();
+            let mut report = DriverReport::new();
             let state = driver.fit(&request, &mut report);
             report.print();
             state.map(print)
@@ -222,15 +226,15 @@ pub fn report_aside(path: &Path) {
 
 /// Reports how far a step is, at most once a second.
 #[derive(Debug)]
-pub struct Progress {
+pub struct StepProgress {
     step: &'static str,
     printed: Instant,
     detail: String,
 }
 
-impl Progress {
-    pub fn new(step: &'static str) -> Progress {
-        Progress { step, printed: Instant::now(), detail: String::new() }
+impl StepProgress {
+    pub fn new(step: &'static str) -> StepProgress {
+        StepProgress { step, printed: Instant::now(), detail: String::new() }
     }
 
     pub fn update(&mut self, detail: &str) {

@@ -1,7 +1,7 @@
 //! A data directory, with its state markers and old copies. These are kept next to it, so that no backup carries them
 //! to the peer.
 
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::Result;
 use crate::files;
 use crate::plan::OldData;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 const PRESERVED: &str = "systole.preserved";
 
 #[derive(Debug, Clone, Copy)]
-pub enum Mark {
+pub enum DataMarker {
     /// A rewind or a rebuild has begun to change the data, which must not be promoted.
     Incomplete,
     /// The incomplete data only lack log from the primary.
@@ -23,16 +23,22 @@ pub enum Mark {
     RebuildRequested,
 }
 
-impl Mark {
-    pub const ALL: [Mark; 5] = [Mark::Incomplete, Mark::Rewound, Mark::Origin, Mark::Replica, Mark::RebuildRequested];
+impl DataMarker {
+    pub const ALL: [DataMarker; 5] = [
+        DataMarker::Incomplete,
+        DataMarker::Rewound,
+        DataMarker::Origin,
+        DataMarker::Replica,
+        DataMarker::RebuildRequested,
+    ];
 }
 
 #[derive(Debug)]
-pub struct Store(PathBuf);
+pub struct DataDirectory(PathBuf);
 
-impl Store {
-    pub fn new(path: &Path) -> Store {
-        Store(path.components().collect())
+impl DataDirectory {
+    pub fn new(path: &Path) -> DataDirectory {
+        DataDirectory(path.components().collect())
     }
 
     pub fn path(&self) -> &Path {
@@ -47,31 +53,31 @@ impl Store {
         self.0.with_added_extension(suffix)
     }
 
-    pub fn mark_path(&self, mark: Mark) -> PathBuf {
+    pub fn mark_path(&self, mark: DataMarker) -> PathBuf {
         self.sibling(match mark {
-            Mark::Incomplete => "half",
-            Mark::Rewound => "rewound",
-            Mark::Origin => "origin",
-            Mark::Replica => "replica",
-            Mark::RebuildRequested => "rebuild",
+            DataMarker::Incomplete => "half",
+            DataMarker::Rewound => "rewound",
+            DataMarker::Origin => "origin",
+            DataMarker::Replica => "replica",
+            DataMarker::RebuildRequested => "rebuild",
         })
     }
 
-    pub fn has(&self, mark: Mark) -> bool {
+    pub fn has(&self, mark: DataMarker) -> bool {
         self.mark_path(mark).is_file()
     }
 
-    pub fn set(&self, mark: Mark) -> Result<()> {
+    pub fn set(&self, mark: DataMarker) -> Result<()> {
         files::touch(&self.mark_path(mark))
     }
 
-    pub fn clear(&self, marks: &[Mark]) -> Result<()> {
+    pub fn clear(&self, marks: &[DataMarker]) -> Result<()> {
         marks.iter().filter(|mark| self.has(**mark)).try_for_each(|mark| files::remove(&self.mark_path(*mark)))
     }
 
     /// Returns an unused sibling named `DATA.KIND-DATE-TIME`.
     pub fn new_dated(&self, kind: &str) -> Result<PathBuf> {
-        let now = Program::unprivileged("date").arg("+%Y%m%d-%H%M%S").output()?;
+        let now = ExternalProgram::unprivileged("date").arg("+%Y%m%d-%H%M%S").output()?;
         let mut path = self.sibling(&format!("{kind}-{now}"));
         while path.exists() {
             path.add_extension("1");
@@ -101,8 +107,8 @@ impl Store {
         if fate == OldData::Preserve && !is_empty {
             files::touch(&self.join(PRESERVED))?;
         }
-        self.clear(&[Mark::Rewound])?;
-        self.set(Mark::Incomplete)?;
+        self.clear(&[DataMarker::Rewound])?;
+        self.set(DataMarker::Incomplete)?;
         gather()?;
         if fate == OldData::Discard || is_empty {
             return files::remove(&self.0).map(|()| None);

@@ -1,21 +1,21 @@
 //! The systemd unit and the Debian package of a database server.
 
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::Result;
 use crate::files;
 use std::path::Path;
 
 #[derive(Debug)]
-pub struct Unit(String);
+pub struct DatabaseUnit(String);
 
-impl Unit {
+impl DatabaseUnit {
     /// Returns `None` on a machine that systemd has not booted.
-    pub fn named(name: String) -> Option<Unit> {
-        Path::new("/run/systemd/system").is_dir().then_some(Unit(name))
+    pub fn named(name: String) -> Option<DatabaseUnit> {
+        Path::new("/run/systemd/system").is_dir().then_some(DatabaseUnit(name))
     }
 
-    pub fn systemctl(&self, verb: &str) -> Program {
-        Program::privileged("systemctl").args([verb, &self.0])
+    pub fn systemctl(&self, verb: &str) -> ExternalProgram {
+        ExternalProgram::privileged("systemctl").args([verb, &self.0])
     }
 
     /// Clears the failed state and the start rate limit.
@@ -36,6 +36,6 @@ pub fn is_being_upgraded(package: &str) -> bool {
     if files::list("/var/lib/dpkg/updates").is_empty() {
         return false;
     }
-    let state = Program::unprivileged("dpkg-query").args(["-W", "-f", "${db:Status-Status}", package]).output();
+    let state = ExternalProgram::unprivileged("dpkg-query").args(["-W", "-f", "${db:Status-Status}", package]).output();
     state.is_ok_and(|state| matches!(state.as_str(), "half-configured" | "half-installed"))
 }

@@ -11,158 +11,161 @@ pub(crate) mod rhythm;
 mod rights;
 pub(crate) mod witness;
 
-use crate::agents::Manners;
+use crate::agents::AgentFaultCounts;
 use crate::clock::{MS, SECOND};
-use crate::network::Weather;
-use crate::script::{Act, Misdeed, Trouble};
-use crate::world::{Happening, World};
-use systole_core::{Condition, Input};
+use crate::network::NetworkConditions;
+use crate::script::{LastingFault, SimAction, SimAgentFault};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{GroupCondition, Input};
 
-pub(crate) use anew::Answers;
-pub(crate) use disk::Kept;
-pub use rights::Right;
+pub(crate) use anew::RecordedResponses;
+pub(crate) use disk::PendingWrite;
+pub use rights::SimAddressLifetime;
 
-impl World {
+impl SimWorld {
     /// Applies an action at the current time.
-    pub(crate) fn act(&mut self, act: &Act) {
+    pub(crate) fn act(&mut self, act: &SimAction) {
         if let Some(fault) = act.fault() {
             self.injected.count(fault);
         }
         match act {
             // A frozen node handles neither signals nor commands.
-            Act::KillHeart { node } | Act::KillHands { node } | Act::KillBoth { node, .. } | Act::Ask { node, .. }
+            SimAction::KillHeart { node }
+            | SimAction::KillHands { node }
+            | SimAction::KillBoth { node, .. }
+            | SimAction::Ask { node, .. }
                 if self.nodes[*node].frozen.is_some() => {}
-            Act::Boot { node } => self.boot(*node),
-            Act::PowerCut { node, back_ms } => self.power_cut(*node, back_ms.map(|ms| ms * MS)),
-            Act::KillHeart { node } => self.kill_heart(*node),
-            Act::KillHands { node } => self.kill_hands(*node),
-            Act::Pause { node, ms } => self.pause(*node, ms * MS),
-            Act::KillBoth { node, back_ms } => self.kill_both(*node, back_ms.map(|ms| ms * MS)),
-            Act::Ask { node, ask } => self.ask(*node, ask.clone()),
-            Act::Replay { to } => {
-                self.judge_repeats(*to);
+            SimAction::Boot { node } => self.boot(*node),
+            SimAction::PowerCut { node, back_ms } => self.power_cut(*node, back_ms.map(|ms| ms * MS)),
+            SimAction::KillHeart { node } => self.kill_heart(*node),
+            SimAction::KillHands { node } => self.kill_hands(*node),
+            SimAction::Pause { node, ms } => self.stall(*node, ms * MS),
+            SimAction::KillBoth { node, back_ms } => self.kill_both(*node, back_ms.map(|ms| ms * MS)),
+            SimAction::Ask { node, ask } => self.ask(*node, ask.clone()),
+            SimAction::Replay { to } => {
+                self.check_repeats(*to);
                 self.replay(*to, false);
             }
-            Act::ReplayUnheard { to } => self.replay(*to, true),
-            Act::ReplayNewborn { to } => self.replay_newborn(*to),
-            Act::Forge { from, to, life } => self.forge(*from, *to, *life),
-            Act::Keyless { from, to } => self.forge_keyless(*from, *to),
-            Act::Malformed { to } => self.malform(*to),
-            Act::ByHand { node, group } => self.take_away(*node, *group),
-            Act::SyncFails { node } => self.nodes[*node].disk_manners.sync_fails += 1,
-            Act::PauseAll { ms } => (0..self.nodes.len()).for_each(|node| self.pause(node, ms * MS)),
-            Act::Freeze { node, ms, told } => self.freeze(*node, ms * MS, *told),
-            Act::Harm { node, harm } => self.harm(*node, *harm),
-            Act::Anew { node, back_ms } => self.begin_anew(*node, back_ms * MS),
-            Act::StepClock { node, seconds } => self.step_clock(*node, *seconds),
-            Act::AskAll { ask } => (0..self.nodes.len()).for_each(|node| self.ask(node, ask.clone())),
-            Act::Reload { node } => self.reload(*node),
-            Act::Trouble { trouble, ms } => {
-                self.trouble(*trouble, true);
+            SimAction::ReplayUnheard { to } => self.replay(*to, true),
+            SimAction::ReplayNewborn { to } => self.replay_newborn(*to),
+            SimAction::Forge { from, to, life } => self.forge(*from, *to, *life),
+            SimAction::Keyless { from, to } => self.forge_keyless(*from, *to),
+            SimAction::Malformed { to } => self.malform(*to),
+            SimAction::ByHand { node, group } => self.take_away(*node, *group),
+            SimAction::SyncFails { node } => self.nodes[*node].disk_faults.sync_fails += 1,
+            SimAction::PauseAll { ms } => (0..self.nodes.len()).for_each(|node| self.stall(node, ms * MS)),
+            SimAction::Freeze { node, ms, told } => self.freeze(*node, ms * MS, *told),
+            SimAction::Harm { node, harm } => self.damage_state(*node, *harm),
+            SimAction::Revert { node, back_ms } => self.revert_node(*node, back_ms * MS),
+            SimAction::StepClock { node, seconds } => self.step_clock(*node, *seconds),
+            SimAction::AskAll { ask } => (0..self.nodes.len()).for_each(|node| self.ask(node, ask.clone())),
+            SimAction::Reload { node } => self.reload(*node),
+            SimAction::Fault { trouble, ms } => {
+                self.set_fault(*trouble, true);
                 if let Some(ms) = ms {
-                    self.push(self.now + ms * MS, Happening::Ends { trouble: *trouble, era: self.era });
+                    self.push(self.now + ms * MS, ScheduledEvent::Ends { trouble: *trouble, era: self.era });
                 }
             }
-            Act::Lead { node, group } => self.switch_over(*group, *node),
-            Act::WitnessForgets => self.witness_forgets(),
-            Act::Mend => self.mend(),
+            SimAction::Lead { node, group } => self.switch_over(*group, *node),
+            SimAction::WitnessForgets => self.witness_forgets(),
+            SimAction::Repair => self.repair_all(),
         }
     }
 
     /// Starts or ends a lasting fault.
-    pub(crate) fn trouble(&mut self, trouble: Trouble, on: bool) {
-        self.tell(|_| format!("{trouble:?} {}", if on { "begins" } else { "ends" }));
+    pub(crate) fn set_fault(&mut self, trouble: LastingFault, on: bool) {
+        self.trace(|_| format!("{trouble:?} {}", if on { "begins" } else { "ends" }));
         let count = self.nodes.len();
         let all = 0..self.links.len();
-        self.trouble_witness(trouble, on);
+        self.set_witness_fault(trouble, on);
         match trouble {
-            Trouble::Bursts { .. }
-            | Trouble::Flapping { .. }
-            | Trouble::Starved { .. }
-            | Trouble::Flood { .. }
-            | Trouble::OutOfMemory { .. }
-            | Trouble::Clone { .. } => self.switch_rhythm(trouble, on),
-            Trouble::Silent { link } => {
+            LastingFault::Bursts { .. }
+            | LastingFault::Flapping { .. }
+            | LastingFault::Starved { .. }
+            | LastingFault::Flood { .. }
+            | LastingFault::OutOfMemory { .. }
+            | LastingFault::Clone { .. } => self.set_periodic_fault(trouble, on),
+            LastingFault::Silent { link } => {
                 for (from, to) in pairs(count) {
                     self.cut(from, to, link, on);
                 }
             }
-            Trouble::Alone { node } => {
+            LastingFault::Alone { node } => {
                 for (from, to) in pairs_with(count, node) {
                     all.clone().for_each(|link| self.cut(from, to, link, on));
                 }
             }
-            Trouble::OneWay { from, to } => all.for_each(|link| self.cut(from, to, link, on)),
-            Trouble::OneWayOn { from, to, link } => self.cut(from, to, link, on),
-            Trouble::Pair { one, other } => {
+            LastingFault::OneWay { from, to } => all.for_each(|link| self.cut(from, to, link, on)),
+            LastingFault::OneWayOn { from, to, link } => self.cut(from, to, link, on),
+            LastingFault::Pair { one, other } => {
                 for (from, to) in [(one, other), (other, one)] {
                     all.clone().for_each(|link| self.cut(from, to, link, on));
                 }
             }
-            Trouble::Filtered { node } => {
+            LastingFault::Filtered { node } => {
                 for (from, to) in pairs_with(count, node) {
                     all.clone().for_each(|link| self.filter(from, to, link, on));
                 }
             }
-            Trouble::FilteredTo { from, to } => all.for_each(|link| self.filter(from, to, link, on)),
-            Trouble::Carrier { node, link } => self.pull(node, link, on),
-            Trouble::Port { node, link } => self.shut_port(node, link, on),
-            Trouble::Witness(_) => {}
-            Trouble::Fence { node, fault } => self.break_fence(node, fault, on),
-            Trouble::Router => count_cause(&mut self.router_down, on),
-            Trouble::Leaderless { group } => self.leaderless(group, on),
-            Trouble::Mute { node, group } => self.mute(node, group, on),
-            Trouble::Unanswered { host, by } => self.unanswer(host, by, on),
-            Trouble::WrongKey { node } => self.change_key(node, on),
-            Trouble::DiskFull { node } => count_cause(&mut self.nodes[node].disk_manners.full, on),
-            Trouble::DiskUnreadable { node } => count_cause(&mut self.nodes[node].disk_manners.unreadable, on),
-            Trouble::DiskHangs { node } => count_cause(&mut self.nodes[node].disk_manners.hangs, on),
-            Trouble::ForkFails { node } => self.fork_fails(node, on),
-            Trouble::Agent { misdeed, node, group } => self.agent_errs(misdeed, node, group, on),
-            weather => self.weather_turns(weather, on),
+            LastingFault::FilteredTo { from, to } => all.for_each(|link| self.filter(from, to, link, on)),
+            LastingFault::Carrier { node, link } => self.pull(node, link, on),
+            LastingFault::Port { node, link } => self.shut_port(node, link, on),
+            LastingFault::Witness(_) => {}
+            LastingFault::Fence { node, fault } => self.break_fence(node, fault, on),
+            LastingFault::Router => count_cause(&mut self.router_down, on),
+            LastingFault::Leaderless { group } => self.leaderless(group, on),
+            LastingFault::Mute { node, group } => self.mute(node, group, on),
+            LastingFault::Unanswered { host, by } => self.set_ping_fault(host, by, on),
+            LastingFault::WrongKey { node } => self.change_key(node, on),
+            LastingFault::DiskFull { node } => count_cause(&mut self.nodes[node].disk_faults.full, on),
+            LastingFault::DiskUnreadable { node } => count_cause(&mut self.nodes[node].disk_faults.unreadable, on),
+            LastingFault::DiskHangs { node } => count_cause(&mut self.nodes[node].disk_faults.hangs, on),
+            LastingFault::ForkFails { node } => self.fork_fails(node, on),
+            LastingFault::Agent { misdeed, node, group } => self.set_agent_fault(misdeed, node, group, on),
+            weather => self.set_network_conditions(weather, on),
         }
-        if matches!(trouble, Trouble::Carrier { .. } | Trouble::Port { .. }) {
+        if matches!(trouble, LastingFault::Carrier { .. } | LastingFault::Port { .. }) {
             self.leaders_change();
         }
     }
 
-    fn switch_rhythm(&mut self, trouble: Trouble, on: bool) {
+    fn set_periodic_fault(&mut self, trouble: LastingFault, on: bool) {
         if on {
-            self.rhythm_begins(trouble);
+            self.begin_periodic_fault(trouble);
         } else {
-            self.rhythm_ends(trouble);
+            self.end_periodic_fault(trouble);
         }
     }
 
-    fn agent_errs(&mut self, misdeed: Misdeed, node: usize, group: usize, on: bool) {
-        count_cause(misdeed_of(&mut self.nodes[node].resources[group].manners, misdeed), on);
-        if on && matches!(misdeed, Misdeed::ServiceDies | Misdeed::ServiceHangs) {
+    fn set_agent_fault(&mut self, misdeed: SimAgentFault, node: usize, group: usize, on: bool) {
+        count_cause(agent_fault_counter(&mut self.nodes[node].resources[group].faults, misdeed), on);
+        if on && matches!(misdeed, SimAgentFault::ServiceDies | SimAgentFault::ServiceHangs) {
             self.service_fails(node, group);
         }
     }
 
     fn fork_fails(&mut self, node: usize, on: bool) {
         for resource in &mut self.nodes[node].resources {
-            count_cause(&mut resource.manners.start_fails, on);
-            count_cause(&mut resource.manners.stop_fails, on);
+            count_cause(&mut resource.faults.start_fails, on);
+            count_cause(&mut resource.faults.stop_fails, on);
         }
     }
 
-    fn weather_turns(&mut self, trouble: Trouble, on: bool) {
-        let weather = &mut self.weather;
+    fn set_network_conditions(&mut self, trouble: LastingFault, on: bool) {
+        let weather = &mut self.conditions;
         let (what, value) = match trouble {
-            Trouble::Loss { per_mille } => (&mut weather.loss, per_mille),
-            Trouble::Duplicate { per_mille } => (&mut weather.duplicate, per_mille),
-            Trouble::Corrupt { per_mille } => (&mut weather.corrupt, per_mille),
-            Trouble::Noise { per_mille } => (&mut weather.noise, per_mille),
-            Trouble::Delay { ms } => (&mut weather.delay_ms, ms),
-            Trouble::Tail { per_mille } => (&mut weather.tail, per_mille),
-            Trouble::Reorder { per_mille } => (&mut weather.reorder, per_mille),
+            LastingFault::Loss { per_mille } => (&mut weather.loss, per_mille),
+            LastingFault::Duplicate { per_mille } => (&mut weather.duplicate, per_mille),
+            LastingFault::Corrupt { per_mille } => (&mut weather.corrupt, per_mille),
+            LastingFault::Noise { per_mille } => (&mut weather.noise, per_mille),
+            LastingFault::Delay { ms } => (&mut weather.delay_ms, ms),
+            LastingFault::Tail { per_mille } => (&mut weather.tail, per_mille),
+            LastingFault::Reorder { per_mille } => (&mut weather.reorder, per_mille),
             _ => return,
         };
         *what = if on { value } else { 0 };
-        self.weather_at = self.now;
-        let lost = self.weather.lost();
+        self.conditions_changed_at = self.now;
+        let lost = self.conditions.lost();
         if lost > 100 || self.links.len() == 1 && lost > 0 {
             self.lossy_at = Some(u64::MAX);
         } else if self.lossy_at.is_some() {
@@ -178,7 +181,7 @@ impl World {
         *pulled = if on { *pulled + 1 } else { pulled.saturating_sub(1) };
         let after = *pulled > 0;
         if self.nodes[node].pulled.iter().enumerate().all(|(at, causes)| *causes > 0 || at == link && before) {
-            self.nodes[node].uncabled_at = Some(now);
+            self.nodes[node].unplugged_at = Some(now);
         }
         for (from, to) in pairs(self.nodes.len()).filter(|(from, to)| *from == node || *to == node) {
             let wire = self.wire(from, to, link);
@@ -188,7 +191,7 @@ impl World {
             let interface = self.links[link].0.0.clone();
             self.input(node, Input::CarrierChanged { interface: interface.as_ref().to_owned(), carrier: !after });
             self.nodes[node].view.live[link] = None;
-            self.cables_tell();
+            self.report_cable_signals();
         }
     }
 
@@ -197,29 +200,29 @@ impl World {
         if self.nodes[index].core.is_none() {
             return;
         }
-        self.tell(|w| format!("{}: heart and hands are killed", w.nodes[index].name));
-        self.rights_run_out(index);
+        self.trace(|w| format!("{}: heart and hands are killed", w.nodes[index].name));
+        self.stop_renewing(index);
         self.end_heart(index);
         self.nodes[index].refuses_from = Some(self.now);
         self.nodes[index].resources.iter_mut().for_each(|resource| resource.job = None);
         if let Some(span) = back_after {
-            let life = self.nodes[index].life;
-            self.push(self.now + span, Happening::Boot { node: index, life });
+            let life = self.nodes[index].incarnation;
+            self.push(self.now + span, ScheduledEvent::Boot { node: index, life });
         }
     }
 
     /// Repairs all faults. Nodes that are down boot within a second.
-    pub(crate) fn mend(&mut self) {
-        self.tell(|_| "all faults are repaired".into());
+    pub(crate) fn repair_all(&mut self) {
+        self.trace(|_| "all faults are repaired".into());
         self.era += 1;
-        self.rhythms_end();
-        self.hosts_mend();
+        self.end_periodic_faults();
+        self.repair_ping_nodes();
         self.router_down = 0;
         self.fence_faults.clear();
-        self.witness.mend(self.now);
-        self.weather = Weather::default();
+        self.witness.repair(self.now);
+        self.conditions = NetworkConditions::default();
         self.lossy_at = self.lossy_at.map(|_| self.now);
-        self.weather_at = self.now;
+        self.conditions_changed_at = self.now;
         for (from, to) in pairs(self.nodes.len()) {
             for link in 0..self.links.len() {
                 while self.wire(from, to, link).cut > 0 {
@@ -240,26 +243,26 @@ impl World {
                 }
             }
             for resource in &mut self.nodes[node].resources {
-                (resource.manners.start_fails, resource.manners.stop_fails) = (0, 0);
-                (resource.manners.hangs, resource.manners.slow) = (0, 0);
-                (resource.manners.start_lies, resource.manners.status_lies, resource.manners.dies) = (0, 0, 0);
-                (resource.manners.service_dies, resource.manners.service_hangs) = (0, 0);
-                (resource.manners.port_refuses, resource.manners.unreachable, resource.manners.stray) = (0, 0, 0);
+                (resource.faults.start_fails, resource.faults.stop_fails) = (0, 0);
+                (resource.faults.hangs, resource.faults.slow) = (0, 0);
+                (resource.faults.start_lies, resource.faults.status_lies, resource.faults.dies) = (0, 0, 0);
+                (resource.faults.service_dies, resource.faults.service_hangs) = (0, 0);
+                (resource.faults.port_refuses, resource.faults.unreachable, resource.faults.stray) = (0, 0, 0);
                 // An agent that faked a start may fake its status too, so an operator starts that service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
                 if std::mem::take(&mut resource.lied) && resource.job.is_none() {
                     resource.warm = true;
-                    resource.found = if resource.holds { Condition::Running } else { resource.found };
+                    resource.found = if resource.holds { GroupCondition::Running } else { resource.found };
                 }
             }
-            self.mend_disk_and_key(node);
-            let (now, life) = (self.now, self.nodes[node].life);
+            self.repair_disk_and_key(node);
+            let (now, life) = (self.now, self.nodes[node].incarnation);
             self.nodes[node].paused_until = self.nodes[node].paused_until.map(|until| until.min(now + 10 * MS));
             if self.nodes[node].core.is_none() {
-                self.push(now + SECOND, Happening::Boot { node, life });
+                self.push(now + SECOND, ScheduledEvent::Boot { node, life });
             }
         }
-        self.leaders_mend();
+        self.repair_leaders();
     }
 }
 
@@ -277,19 +280,19 @@ pub(crate) fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..count).flat_map(move |from| (0..count).filter(move |to| *to != from).map(move |to| (from, to)))
 }
 
-fn misdeed_of(manners: &mut Manners, misdeed: Misdeed) -> &mut u32 {
+fn agent_fault_counter(manners: &mut AgentFaultCounts, misdeed: SimAgentFault) -> &mut u32 {
     match misdeed {
-        Misdeed::StartFails => &mut manners.start_fails,
-        Misdeed::StopFails => &mut manners.stop_fails,
-        Misdeed::Hangs => &mut manners.hangs,
-        Misdeed::Slow => &mut manners.slow,
-        Misdeed::StartLies => &mut manners.start_lies,
-        Misdeed::StatusLies => &mut manners.status_lies,
-        Misdeed::Dies => &mut manners.dies,
-        Misdeed::ServiceDies => &mut manners.service_dies,
-        Misdeed::ServiceHangs => &mut manners.service_hangs,
-        Misdeed::PortRefuses => &mut manners.port_refuses,
-        Misdeed::Unreachable => &mut manners.unreachable,
-        Misdeed::Stray => &mut manners.stray,
+        SimAgentFault::StartFails => &mut manners.start_fails,
+        SimAgentFault::StopFails => &mut manners.stop_fails,
+        SimAgentFault::Hangs => &mut manners.hangs,
+        SimAgentFault::Slow => &mut manners.slow,
+        SimAgentFault::StartLies => &mut manners.start_lies,
+        SimAgentFault::StatusLies => &mut manners.status_lies,
+        SimAgentFault::Dies => &mut manners.dies,
+        SimAgentFault::ServiceDies => &mut manners.service_dies,
+        SimAgentFault::ServiceHangs => &mut manners.service_hangs,
+        SimAgentFault::PortRefuses => &mut manners.port_refuses,
+        SimAgentFault::Unreachable => &mut manners.unreachable,
+        SimAgentFault::Stray => &mut manners.stray,
     }
 }

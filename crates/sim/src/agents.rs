@@ -3,16 +3,16 @@
 
 pub(crate) mod warm;
 
-use crate::acting::Right;
-use systole_core::{Condition, JobId, JobKind};
+use crate::acting::SimAddressLifetime;
+use systole_core::{GroupCondition, JobId, JobKind};
 
 /// One group on one node.
 #[derive(Debug, Clone)]
-pub struct Resource {
+pub struct SimResource {
     /// The service address is up on this node.
     pub holds: bool,
     /// The condition that an inspection would find.
-    pub found: Condition,
+    pub found: GroupCondition,
     /// When the address was added.
     pub(crate) held_since: u64,
     /// The end of the node's current ARP probe for the address.
@@ -22,7 +22,7 @@ pub struct Resource {
     /// The newest job, with the incarnation of the hands process that received it.
     pub(crate) newest: Option<(u64, JobId)>,
     /// The active faults of the agents and the service.
-    pub manners: Manners,
+    pub faults: AgentFaultCounts,
     /// The last start reported success, but the service does not run.
     pub lied: bool,
     /// The number of the current failure, while the service is dead or hung.
@@ -37,14 +37,14 @@ pub struct Resource {
     /// The address is removed until the node regains quorum.
     pub(crate) withheld: bool,
     /// The condition before the address expired, unless something else has happened since.
-    pub(crate) expired: Option<Condition>,
+    pub(crate) expired: Option<GroupCondition>,
     /// The lifetime of the address while it is not being renewed.
-    pub right: Option<Right>,
+    pub lifetime: Option<SimAddressLifetime>,
 }
 
 /// The faults of a group's agents and service on one node, as counts of active faults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Manners {
+pub struct AgentFaultCounts {
     /// The number of active faults that make a start fail.
     pub start_fails: u32,
     /// A stop fails and leaves everything as it is.
@@ -74,16 +74,16 @@ pub struct Manners {
     pub stop_lies: bool,
 }
 
-impl Resource {
-    pub(crate) fn nothing() -> Resource {
-        Resource {
+impl SimResource {
+    pub(crate) fn nothing() -> SimResource {
+        SimResource {
             holds: false,
-            found: Condition::Stopped,
+            found: GroupCondition::Stopped,
             held_since: 0,
             asked_until: 0,
             job: None,
             newest: None,
-            manners: Manners::default(),
+            faults: AgentFaultCounts::default(),
             lied: false,
             down: None,
             downs: 0,
@@ -92,7 +92,7 @@ impl Resource {
             taken_away: false,
             withheld: false,
             expired: None,
-            right: None,
+            lifetime: None,
         }
     }
 
@@ -114,15 +114,16 @@ impl Resource {
         self.expired = None;
         if std::mem::take(&mut self.withheld) || self.holds {
             self.holds = false;
-            self.found = if self.found == Condition::Stopped { Condition::Stopped } else { Condition::Partial };
+            self.found =
+                if self.found == GroupCondition::Stopped { GroupCondition::Stopped } else { GroupCondition::Partial };
         }
     }
 
     /// Resets the state after a power failure.
     pub(crate) fn vanish(&mut self) {
         self.expired = None;
-        (self.holds, self.found, self.job) = (false, Condition::Stopped, None);
+        (self.holds, self.found, self.job) = (false, GroupCondition::Stopped, None);
         (self.lied, self.taken_away, self.down) = (false, false, None);
-        (self.warm, self.told, self.right, self.withheld) = (false, None, None, false);
+        (self.warm, self.told, self.lifetime, self.withheld) = (false, None, None, false);
     }
 }

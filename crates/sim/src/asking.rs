@@ -6,8 +6,8 @@
 use crate::clock::MS;
 use crate::oracle::Invariant;
 use crate::run::nanos;
-use crate::world::{Happening, World};
-use systole_core::{ArpTest, Condition, GroupId, Input, Probing, Reply, Wire};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{ArpProbeMode, ArpProbeResult, ArpTest, GroupCondition, GroupId, Input, NetworkResponse};
 
 /// The number of probes in a round, as in the daemon.
 const TIMES: u32 = 3;
@@ -16,7 +16,7 @@ const RACE_NS: u64 = 1500 * MS;
 
 /// A round of ARP probes in progress.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Round {
+pub(crate) struct ArpRound {
     pub(crate) node: usize,
     pub(crate) hands_life: u64,
     pub(crate) group: usize,
@@ -27,7 +27,7 @@ pub(crate) struct Round {
     pub(crate) answer: Option<(u64, usize)>,
 }
 
-impl World {
+impl SimWorld {
     /// Starts a round of probes for a group's address.
     pub(crate) fn begin_probe(&mut self, index: usize, group: GroupId, span_ms: u64) {
         let node = &mut self.nodes[index];
@@ -39,31 +39,32 @@ impl World {
         };
         let step = span_ms * MS / u64::from(TIMES);
         node.resources[group].asked_until = self.now + span_ms * MS;
-        let hands_life = node.hands_life;
-        let round = Round { node: index, hands_life, group, turn: 0, step, answer: None };
-        self.push(self.now, Happening::Asks(round));
+        let hands_life = node.hands_incarnation;
+        let round = ArpRound { node: index, hands_life, group, turn: 0, step, answer: None };
+        self.push(self.now, ScheduledEvent::ArpProbe(round));
     }
 
     /// Sends the next probe, or ends the round.
-    pub(crate) fn go_on_asking(&mut self, mut round: Round) {
-        let Round { node: index, group, .. } = round;
-        if self.nodes[index].hands_life != round.hands_life {
+    pub(crate) fn continue_arp_round(&mut self, mut round: ArpRound) {
+        let ArpRound { node: index, group, .. } = round;
+        if self.nodes[index].hands_incarnation != round.hands_life {
             return;
         }
         if let Some((_, by)) = round.answer.filter(|(at, _)| *at <= self.now) {
             let resource = &self.nodes[by].resources[group];
-            let serves = Some(resource.holds && resource.found == Condition::Running);
-            let wire = Wire::Answered { address: self.address(group), by: self.nodes[by].name.to_string(), serves };
+            let serves = Some(resource.holds && resource.found == GroupCondition::Running);
+            let wire =
+                ArpProbeResult::Answered { address: self.address(group), by: self.nodes[by].name.to_string(), serves };
             return self.end_round(&round, wire);
         }
         if round.turn == TIMES {
-            return self.end_round(&round, Wire::Silent);
+            return self.end_round(&round, ArpProbeResult::Silent);
         }
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             if self.answers(index, other, group) || self.is_cached(other, group) {
                 // The delay and the loss apply in both directions.
-                let late = 2 * self.random.below(self.weather.delay_ms * MS + MS);
-                let lost = self.random.chance(self.weather.loss) || self.random.chance(self.weather.loss);
+                let late = 2 * self.random.below(self.conditions.delay_ms * MS + MS);
+                let lost = self.random.chance(self.conditions.loss) || self.random.chance(self.conditions.loss);
                 let at = self.now + late;
                 if !lost && round.answer.is_none_or(|(known, _)| at < known) {
                     round.answer = Some((at, other));
@@ -71,13 +72,13 @@ impl World {
             }
         }
         round.turn += 1;
-        self.push(self.now + round.step, Happening::Asks(round));
+        self.push(self.now + round.step, ScheduledEvent::ArpProbe(round));
     }
 
-    fn end_round(&mut self, round: &Round, wire: Wire) {
-        self.idle.note_probe(round.node, round.group, wire != Wire::Silent, self.now);
-        let silent = &mut self.oracle.watches[round.node].silent_wire;
-        if wire == Wire::Silent {
+    fn end_round(&mut self, round: &ArpRound, wire: ArpProbeResult) {
+        self.idle.note_probe(round.node, round.group, wire != ArpProbeResult::Silent, self.now);
+        let silent = &mut self.oracle.watches[round.node].unanswered_arp;
+        if wire == ArpProbeResult::Silent {
             silent.insert(round.group);
         } else {
             silent.remove(&round.group);
@@ -85,8 +86,8 @@ impl World {
         let node = &mut self.nodes[round.node];
         node.resources[round.group].asked_until = 0;
         let group = node.settings.groups[round.group].id;
-        self.tell(|w| format!("{}: ARP probe for group {}: {wire:?}", w.nodes[round.node].name, round.group));
-        self.input(round.node, Input::Reply(Reply::Probed { group, wire }));
+        self.trace(|w| format!("{}: ARP probe for group {}: {wire:?}", w.nodes[round.node].name, round.group));
+        self.input(round.node, Input::Reply(NetworkResponse::Probed { group, wire }));
     }
 
     /// Would `other` answer a probe from this node? If both probe at once, the lower index stands for the lower MAC
@@ -108,12 +109,12 @@ impl World {
     }
 
     /// Reports the result of the ARP suppression test that the hands process runs after its start.
-    pub(crate) fn tell_arp_suppression(&mut self, index: usize) {
+    pub(crate) fn report_arp_suppression(&mut self, index: usize) {
         if self.plan.arp_suppression {
             let node = self.nodes[(index + 1) % self.nodes.len()].name.clone();
             let test =
                 ArpTest { interface: self.links[0].0.to_string(), answered_by: node.to_string(), node, cached: true };
-            self.input(index, Input::Reply(Reply::ArpTested(test)));
+            self.input(index, Input::Reply(NetworkResponse::ArpTested(test)));
         }
     }
 
@@ -135,17 +136,18 @@ impl World {
 
     /// Checks S1 for a takeover from a silent node: the address must not answer on a network that was healthy
     /// throughout the probe.
-    pub(crate) fn judge_wire(&mut self, index: usize, other: usize, group: usize) {
-        let asked = self.nodes[index].settings.groups[group].probe == Probing::On && !self.plan.arp_suppression;
+    pub(crate) fn check_arp_probe(&mut self, index: usize, other: usize, group: usize) {
+        let asked = self.nodes[index].settings.groups[group].probe == ArpProbeMode::On && !self.plan.arp_suppression;
         // Two of three nodes hand a group over without probing for an address that the silent third has kept.
         let passed_on = self.nodes.len() > 2 && self.oracle.given.contains_key(&group);
-        if !asked || passed_on || !self.plan.judges_silence() {
+        if !asked || passed_on || !self.plan.has_automatic_failover() {
             return;
         }
         let since = self.now.saturating_sub(RACE_NS);
-        let lossy = self.lossy_at.is_some_and(|at| at >= since) || self.weather.loss > 0 || self.weather.delay_ms > 20;
+        let lossy =
+            self.lossy_at.is_some_and(|at| at >= since) || self.conditions.loss > 0 || self.conditions.delay_ms > 20;
         // Earlier answers may have been lost, or have come after their round.
-        let lossy = lossy || self.weather_at >= since && since > 0;
+        let lossy = lossy || self.conditions_changed_at >= since && since > 0;
         let calm = |at: Option<u64>| at.is_none_or(|at| at < since);
         let wires = (0..self.links.len())
             .all(|link| calm(self.wire(index, other, link).broken_at) && calm(self.wire(other, index, link).broken_at));
@@ -161,7 +163,7 @@ impl World {
                 "{me} starts a group that {holder} holds: no heartbeat for {silent} ms, but {address} \
                      answers ARP"
             );
-            self.oracle.break_rule(Invariant::S1, self.now, what);
+            self.oracle.violate(Invariant::S1, self.now, what);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Passes inputs to the cores and carries out their outputs.
 
-use crate::acting::Kept;
-use crate::acting::witness::Wish;
-use crate::brain::Brain;
-use crate::node::Waiting;
-use crate::world::World;
-use systole_core::{Event, Input, Output, Question};
+use crate::acting::PendingWrite;
+use crate::acting::witness::SimStoreOperation;
+use crate::brain::NodeLogic;
+use crate::node::QueuedInput;
+use crate::world::SimWorld;
+use systole_core::{Event, Input, NetworkRequest, Output};
 
 /// More outputs than this for one input indicate an endless loop.
 const OUTPUTS_MAX: usize = 10_000;
@@ -25,20 +25,20 @@ fn is_routine(event: &Event) -> bool {
     )
 }
 
-impl World {
+impl SimWorld {
     /// Passes an input to a core, or queues it while the heart process is stalled.
     pub(crate) fn input(&mut self, index: usize, input: Input) {
         self.idle.note_input(&input, self.now);
         let node = &mut self.nodes[index];
         if node.paused_until.is_some() {
-            node.waiting.push(Waiting::Input(input));
+            node.waiting.push(QueuedInput::Input(input));
             return;
         }
         self.note_work(index, &input);
         let node = &mut self.nodes[index];
         let Some(core) = node.core.as_mut() else { return };
         if let Some(tape) = &mut self.tape {
-            tape.hears(index, node.clock.shows(self.now), &input);
+            tape.record_input(index, node.clock.shows(self.now), &input);
         }
         core.handle(node.clock.shows(self.now), input);
         self.note_maintenance(index);
@@ -52,7 +52,7 @@ impl World {
             let Some(core) = node.core.as_mut() else { return };
             let output = core.poll();
             if let Some(tape) = &mut self.tape {
-                tape.wants(index, core, &output);
+                tape.record_output(index, core, &output);
             }
             match output {
                 Output::SleepUntil(at) => {
@@ -66,56 +66,66 @@ impl World {
                 output => self.carry_out(index, output),
             }
         }
-        self.oracle.never_silent(self.now, &self.nodes[index].name);
+        self.oracle.endless_loop(self.now, &self.nodes[index].name);
     }
 
     fn carry_out(&mut self, index: usize, output: Output) {
         self.note(index, &output);
         if self.idle.enabled {
-            self.idle.note_output(&output, self.said_last[index].as_ref(), self.now);
+            self.idle.note_output(&output, self.last_sent[index].as_ref(), self.now);
         }
-        self.quiet &= matches!(output, Output::Say(_));
+        self.quiet &= matches!(output, Output::Send(_));
         match output {
-            Output::Say(message) => {
-                let newest = self.nodes[index].core.as_ref().and_then(Brain::newest_beat);
-                self.renew_rights(index, &message);
+            Output::Send(message) => {
+                let newest = self.nodes[index].core.as_ref().and_then(NodeLogic::newest_beat);
+                self.renew_addresses(index, &message);
                 if !self.rehearses {
                     self.oracle.said(index, &message, newest, self.now);
-                    self.judge_words(index, &message);
+                    self.check_claims(index, &message);
                 }
                 self.send(index, &message);
-                self.tell_witness(index, &message);
+                self.send_to_witness(index, &message);
             }
-            Output::Do(job) => self.begin_job(index, job),
-            Output::Question(Question::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
-            Output::Question(Question::Examine { node, span_ms }) => self.begin_examination(index, &node, span_ms),
-            Output::Question(Question::LookOutside { interfaces }) => self.begin_looking(index, interfaces),
-            Output::Question(Question::Pulse { node, links }) => self.begin_pulse(index, &node, &links),
-            Output::Question(Question::Folder { create }) => self.ask_folder(index, Wish::Row(create)),
-            Output::Question(Question::Challenge { step }) => self.ask_folder(index, Wish::Challenge(step)),
-            Output::Question(Question::Right { copy, number }) => self.ask_folder(index, Wish::Right(copy, number)),
-            Output::Question(Question::Fence { node, shoot }) => self.ask_fence(index, &node, shoot),
+            Output::Run(job) => self.begin_job(index, job),
+            Output::Question(NetworkRequest::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
+            Output::Question(NetworkRequest::CheckHost { node, span_ms }) => {
+                self.begin_examination(index, &node, span_ms)
+            }
+            Output::Question(NetworkRequest::LookOutside { interfaces }) => {
+                self.begin_neighbour_probes(index, interfaces)
+            }
+            Output::Question(NetworkRequest::HostProbe { node, links }) => self.begin_host_probe(index, &node, &links),
+            Output::Question(NetworkRequest::Store { create }) => {
+                self.request_store(index, SimStoreOperation::Row(create))
+            }
+            Output::Question(NetworkRequest::Challenge { step }) => {
+                self.request_store(index, SimStoreOperation::Challenge(step))
+            }
+            Output::Question(NetworkRequest::Grant { copy, number }) => {
+                self.request_store(index, SimStoreOperation::Right(copy, number))
+            }
+            Output::Question(NetworkRequest::Fence { node, shoot }) => self.request_fence(index, &node, shoot),
             Output::Steer { group, steer } => self.steer(index, group, steer),
-            Output::RememberRights { records } => self.begin_keeping(index, Kept::Rights(records)),
+            Output::PersistGrants { records } => self.begin_write(index, PendingWrite::Rights(records)),
             Output::Withhold { groups } => self.withhold(index, &groups),
-            Output::RememberRule { agreed } => self.begin_keeping(index, Kept::Rule(agreed)),
-            Output::Tell(Event::AssertionFailed { rule, what }) => {
+            Output::PersistRule { agreed } => self.begin_write(index, PendingWrite::Rule(agreed)),
+            Output::Report(Event::AssertionFailed { rule, what }) => {
                 self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
             }
-            Output::Tell(event) => {
+            Output::Report(event) => {
                 self.trace_line(is_routine(&event), |w| format!("{}: {event:?}", w.nodes[index].name));
-                self.judge_event(index, &event);
+                self.check_event(index, &event);
             }
-            Output::Answer { id, answer } => self.judge_answer(index, id, &answer),
+            Output::Answer { id, answer } => self.check_answer(index, id, &answer),
             Output::SleepUntil(_) => {}
-            Output::RememberGaps { observed, .. } => {
-                let known = &mut self.oracle.watches[index].pulse_gap_ms;
-                *known = observed.pulse_ms.max(*known);
+            Output::PersistGaps { observed, .. } => {
+                let known = &mut self.oracle.watches[index].probe_gap_ms;
+                *known = observed.probe_gap_ms.max(*known);
             }
-            Output::RememberPause { pause } => self.keep_pause(index, pause),
-            Output::Remember { generation } => self.begin_keeping(index, Kept::Own(generation)),
-            Output::RememberPeer { node, generation, sequence, unstopped } => {
-                self.begin_keeping(index, Kept::Peer(node, (generation, sequence, unstopped)));
+            Output::PersistMaintenance { pause } => self.persist_maintenance(index, pause),
+            Output::PersistGeneration { generation } => self.begin_write(index, PendingWrite::Own(generation)),
+            Output::PersistPeer { node, generation, sequence, unstopped } => {
+                self.begin_write(index, PendingWrite::Peer(node, (generation, sequence, unstopped)));
             }
             Output::Exit => self.leaves(index),
             Output::Restart { since, lifetime_s } => self.restarts(index, since, lifetime_s),

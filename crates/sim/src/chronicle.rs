@@ -1,44 +1,44 @@
 //! The structured log of a run: what the nodes reported, and where each group actually ran. Statistics use only the
 //! latter. See scenario/telling.rs for its text form.
 
-use crate::network::Medium;
-use crate::world::World;
-use systole_core::{Answer, Condition, Event, Job, JobKind, LinkName, Output};
+use crate::network::SimLinkKind;
+use crate::world::SimWorld;
+use systole_core::{ClusterResponse, Event, GroupCondition, Job, JobKind, LinkName, Output};
 
 /// The events of a run in chronological order.
 #[derive(Debug, Clone, Default)]
-pub struct Chronicle {
+pub struct RunLog {
     /// The entries.
-    pub noted: Vec<Noted>,
+    pub noted: Vec<RunLogEntry>,
     /// The last recorded state of each group.
-    standing: Vec<Option<Standing>>,
+    standing: Vec<Option<ActualPlacement>>,
 }
 
 /// An event and its time in simulated nanoseconds.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Noted {
+pub struct RunLogEntry {
     /// The world time.
     pub at: u64,
     /// The event.
-    pub what: What,
+    pub what: RunEvent,
 }
 
 /// An event in the log of a run.
 #[derive(Debug, Clone, PartialEq)]
-pub enum What {
+pub enum RunEvent {
     /// A node logs an event.
     Told { node: usize, event: Event },
     /// A node responds to an operator's command.
-    Answered { node: usize, answer: Answer },
+    Answered { node: usize, answer: ClusterResponse },
     /// A core issues a job.
     Ordered { node: usize, job: Job },
     /// The actual state of a group has changed.
-    Stands { group: usize, standing: Standing },
+    Stands { group: usize, standing: ActualPlacement },
 }
 
 /// Where a group actually is.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Standing {
+pub struct ActualPlacement {
     /// The nodes on which the address is up.
     pub holders: Vec<usize>,
     /// The holders that clients reach, and on which the whole group runs and is not being stopped.
@@ -47,7 +47,7 @@ pub struct Standing {
 
 /// Figures of one group over a whole run.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Figures {
+pub struct GroupStatistics {
     /// When the group was first served.
     pub first_ns: Option<u64>,
     /// The total downtime after the group was first served.
@@ -57,13 +57,13 @@ pub struct Figures {
     /// The number of moves to another node.
     pub moves: u32,
     /// The state at the end of the run.
-    pub last: Standing,
+    pub last: ActualPlacement,
 }
 
-impl Chronicle {
+impl RunLog {
     /// Computes the statistics of a group for a run that ended at `end`.
-    pub fn figures(&self, group: usize, end: u64) -> Figures {
-        let mut figures = Figures::default();
+    pub fn figures(&self, group: usize, end: u64) -> GroupStatistics {
+        let mut figures = GroupStatistics::default();
         let mut since = 0;
         let mut server = None;
         for (at, standing) in self.standings(group) {
@@ -84,15 +84,15 @@ impl Chronicle {
     }
 
     /// Returns every change of a group's actual state, with its time.
-    pub fn standings(&self, group: usize) -> impl Iterator<Item = (u64, &Standing)> {
+    pub fn standings(&self, group: usize) -> impl Iterator<Item = (u64, &ActualPlacement)> {
         self.noted.iter().filter_map(move |noted| match &noted.what {
-            What::Stands { group: g, standing } if *g == group => Some((noted.at, standing)),
+            RunEvent::Stands { group: g, standing } if *g == group => Some((noted.at, standing)),
             _ => None,
         })
     }
 }
 
-impl Figures {
+impl GroupStatistics {
     fn pass(&mut self, span: u64) {
         if self.first_ns.is_some() && self.last.servers.is_empty() {
             self.outage_ns += span;
@@ -103,37 +103,37 @@ impl Figures {
     }
 }
 
-impl World {
+impl SimWorld {
     /// Logs a core's events, jobs and responses to operators.
     pub(crate) fn note(&mut self, node: usize, output: &Output) {
         let Some(chronicle) = &mut self.chronicle else { return };
         let what = match output {
-            Output::Tell(event) => What::Told { node, event: event.clone() },
-            Output::Do(job) => What::Ordered { node, job: job.clone() },
-            Output::Answer { id, answer } if id.0 < World::JUDGES_ASKS => {
-                What::Answered { node, answer: answer.clone() }
+            Output::Report(event) => RunEvent::Told { node, event: event.clone() },
+            Output::Run(job) => RunEvent::Ordered { node, job: job.clone() },
+            Output::Answer { id, answer } if id.0 < SimWorld::FIRST_ORACLE_REQUEST => {
+                RunEvent::Answered { node, answer: answer.clone() }
             }
             _ => return,
         };
-        chronicle.noted.push(Noted { at: self.now, what });
+        chronicle.noted.push(RunLogEntry { at: self.now, what });
     }
 
     /// Logs the actual state of each group that has changed.
-    pub(crate) fn note_standing(&mut self) {
+    pub(crate) fn log_placement(&mut self) {
         let Some(mut chronicle) = self.chronicle.take() else { return };
         chronicle.standing.resize(self.plan.groups().len(), None);
         for (group, known) in chronicle.standing.iter_mut().enumerate() {
             let standing = self.standing(group);
             if known.as_ref() != Some(&standing) {
                 *known = Some(standing.clone());
-                chronicle.noted.push(Noted { at: self.now, what: What::Stands { group, standing } });
+                chronicle.noted.push(RunLogEntry { at: self.now, what: RunEvent::Stands { group, standing } });
             }
         }
         self.chronicle = Some(chronicle);
     }
 
     /// Returns the actual state of a group.
-    pub(crate) fn standing(&self, group: usize) -> Standing {
+    pub(crate) fn standing(&self, group: usize) -> ActualPlacement {
         // A frozen node does not answer for its address.
         let up = |node: &usize| self.nodes[*node].frozen.is_none();
         let holds = |node: &usize| self.nodes[*node].resources[group].holds && up(node);
@@ -142,14 +142,15 @@ impl World {
             let node = &self.nodes[*node];
             let needed = &node.settings.groups[group].interfaces;
             let mut cables = self.links.iter().zip(&node.pulled);
-            let out = |(link, _): &(LinkName, Medium), causes: u32| causes > 0 && needed.iter().any(|i| **i == *link.0);
+            let out =
+                |(link, _): &(LinkName, SimLinkKind), causes: u32| causes > 0 && needed.iter().any(|i| **i == *link.0);
             let pulled = cables.any(|(link, causes)| out(link, *causes));
             let shut = self.links.iter().zip(&node.view.shut).any(|(link, causes)| out(link, *causes));
             let resource = &node.resources[group];
             let stops = matches!(resource.job, Some((_, JobKind::Stop | JobKind::Yield)));
-            resource.found == Condition::Running && !stops && !pulled && !shut
+            resource.found == GroupCondition::Running && !stops && !pulled && !shut
         };
-        Standing { servers: holders.iter().copied().filter(serves).collect(), holders }
+        ActualPlacement { servers: holders.iter().copied().filter(serves).collect(), holders }
     }
 }
 

@@ -11,7 +11,7 @@ const BILLION: u64 = 1_000_000_000;
 
 /// The mapping from world time to a node's clock.
 #[derive(Debug, Clone, Copy)]
-pub struct Clock {
+pub struct DriftingClock {
     /// The reading at world time zero, in nanoseconds.
     pub offset: u64,
     /// The drift in parts per billion.
@@ -20,7 +20,7 @@ pub struct Clock {
     pub stood: u64,
 }
 
-impl Clock {
+impl DriftingClock {
     /// Returns the reading at a world time.
     pub fn shows(&self, world: u64) -> Moment {
         // Split off whole seconds so that the products fit 64 bits: this is a hot path.

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A kind of injected fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Fault {
+pub enum SimFaultKind {
     /// Random packet loss.
     Loss,
     /// One link briefly drops everything.
@@ -126,7 +126,7 @@ pub enum Fault {
     /// A ping node stops responding.
     Unanswered,
     /// A node's disk and clock are reverted.
-    Anew,
+    Revert,
     /// A switch port drops all traffic.
     Port,
     /// The router stops responding.
@@ -143,76 +143,76 @@ pub enum Fault {
     Witness,
 }
 
-impl Fault {
+impl SimFaultKind {
     /// Every kind of fault.
-    pub const ALL: [Fault; 67] = [
-        Fault::Loss,
-        Fault::Burst,
-        Fault::Partition,
-        Fault::Filter,
-        Fault::OneWay,
-        Fault::Partial,
-        Fault::Carrier,
-        Fault::Delay,
-        Fault::Duplicate,
-        Fault::Corrupt,
-        Fault::SerialNoise,
-        Fault::HeartKilled,
-        Fault::HandsKilled,
-        Fault::Pause,
-        Fault::PowerCut,
-        Fault::ClockRate,
-        Fault::StartFails,
-        Fault::StopFails,
-        Fault::Hang,
-        Fault::Slow,
-        Fault::Operator,
-        Fault::Replay,
-        Fault::Bursts,
-        Fault::Flapping,
-        Fault::Tail,
-        Fault::Reorder,
-        Fault::Flood,
-        Fault::AllKilled,
-        Fault::PauseAll,
-        Fault::Freeze,
-        Fault::Suspend,
-        Fault::Starved,
-        Fault::StateLost,
-        Fault::StateTorn,
-        Fault::StateOld,
-        Fault::WallClock,
-        Fault::StartLies,
-        Fault::StatusLies,
-        Fault::Configuration,
-        Fault::Clone,
-        Fault::Both,
-        Fault::Reload,
-        Fault::ReplayNewborn,
-        Fault::ReplayUnheard,
-        Fault::Forged,
-        Fault::OutOfMemory,
-        Fault::ForkFails,
-        Fault::DiskFull,
-        Fault::DiskUnreadable,
-        Fault::SyncFails,
-        Fault::DiskHangs,
-        Fault::Dies,
-        Fault::WrongKey,
-        Fault::ByHand,
-        Fault::Keyless,
-        Fault::Malformed,
-        Fault::ServiceDies,
-        Fault::ServiceHangs,
-        Fault::Unanswered,
-        Fault::Anew,
-        Fault::Port,
-        Fault::Router,
-        Fault::Maintenance,
-        Fault::Led,
-        Fault::Leaderless,
-        Fault::Mute,
-        Fault::Witness,
+    pub const ALL: [SimFaultKind; 67] = [
+        SimFaultKind::Loss,
+        SimFaultKind::Burst,
+        SimFaultKind::Partition,
+        SimFaultKind::Filter,
+        SimFaultKind::OneWay,
+        SimFaultKind::Partial,
+        SimFaultKind::Carrier,
+        SimFaultKind::Delay,
+        SimFaultKind::Duplicate,
+        SimFaultKind::Corrupt,
+        SimFaultKind::SerialNoise,
+        SimFaultKind::HeartKilled,
+        SimFaultKind::HandsKilled,
+        SimFaultKind::Pause,
+        SimFaultKind::PowerCut,
+        SimFaultKind::ClockRate,
+        SimFaultKind::StartFails,
+        SimFaultKind::StopFails,
+        SimFaultKind::Hang,
+        SimFaultKind::Slow,
+        SimFaultKind::Operator,
+        SimFaultKind::Replay,
+        SimFaultKind::Bursts,
+        SimFaultKind::Flapping,
+        SimFaultKind::Tail,
+        SimFaultKind::Reorder,
+        SimFaultKind::Flood,
+        SimFaultKind::AllKilled,
+        SimFaultKind::PauseAll,
+        SimFaultKind::Freeze,
+        SimFaultKind::Suspend,
+        SimFaultKind::Starved,
+        SimFaultKind::StateLost,
+        SimFaultKind::StateTorn,
+        SimFaultKind::StateOld,
+        SimFaultKind::WallClock,
+        SimFaultKind::StartLies,
+        SimFaultKind::StatusLies,
+        SimFaultKind::Configuration,
+        SimFaultKind::Clone,
+        SimFaultKind::Both,
+        SimFaultKind::Reload,
+        SimFaultKind::ReplayNewborn,
+        SimFaultKind::ReplayUnheard,
+        SimFaultKind::Forged,
+        SimFaultKind::OutOfMemory,
+        SimFaultKind::ForkFails,
+        SimFaultKind::DiskFull,
+        SimFaultKind::DiskUnreadable,
+        SimFaultKind::SyncFails,
+        SimFaultKind::DiskHangs,
+        SimFaultKind::Dies,
+        SimFaultKind::WrongKey,
+        SimFaultKind::ByHand,
+        SimFaultKind::Keyless,
+        SimFaultKind::Malformed,
+        SimFaultKind::ServiceDies,
+        SimFaultKind::ServiceHangs,
+        SimFaultKind::Unanswered,
+        SimFaultKind::Revert,
+        SimFaultKind::Port,
+        SimFaultKind::Router,
+        SimFaultKind::Maintenance,
+        SimFaultKind::Led,
+        SimFaultKind::Leaderless,
+        SimFaultKind::Mute,
+        SimFaultKind::Witness,
     ];
 
     /// Returns the name used in the simulator's output.
@@ -221,94 +221,94 @@ impl Fault {
     }
 }
 
-const IDS: [(Fault, &str); 67] = [
-    (Fault::Loss, "loss"),
-    (Fault::Burst, "burst"),
-    (Fault::Partition, "partition"),
-    (Fault::Filter, "filter"),
-    (Fault::OneWay, "one-way"),
-    (Fault::Partial, "partial"),
-    (Fault::Carrier, "carrier"),
-    (Fault::Delay, "delay"),
-    (Fault::Duplicate, "duplicate"),
-    (Fault::Corrupt, "corrupt"),
-    (Fault::SerialNoise, "serial-noise"),
-    (Fault::HeartKilled, "heart-killed"),
-    (Fault::HandsKilled, "hands-killed"),
-    (Fault::Pause, "pause"),
-    (Fault::PowerCut, "power-cut"),
-    (Fault::ClockRate, "clock-rate"),
-    (Fault::StartFails, "start-fails"),
-    (Fault::StopFails, "stop-fails"),
-    (Fault::Hang, "hang"),
-    (Fault::Slow, "slow"),
-    (Fault::Operator, "operator"),
-    (Fault::Replay, "replay"),
-    (Fault::Bursts, "bursts"),
-    (Fault::Flapping, "flapping"),
-    (Fault::Tail, "tail"),
-    (Fault::Reorder, "reorder"),
-    (Fault::Flood, "flood"),
-    (Fault::AllKilled, "all-killed"),
-    (Fault::PauseAll, "pause-all"),
-    (Fault::Freeze, "freeze"),
-    (Fault::Suspend, "suspend"),
-    (Fault::Starved, "starved"),
-    (Fault::StateLost, "state-lost"),
-    (Fault::StateTorn, "state-torn"),
-    (Fault::StateOld, "state-old"),
-    (Fault::WallClock, "wall-clock"),
-    (Fault::StartLies, "start-lies"),
-    (Fault::StatusLies, "status-lies"),
-    (Fault::Configuration, "configuration"),
-    (Fault::Clone, "clone"),
-    (Fault::Both, "both"),
-    (Fault::Reload, "reload"),
-    (Fault::ReplayNewborn, "replay-newborn"),
-    (Fault::ReplayUnheard, "replay-unheard"),
-    (Fault::Forged, "forged"),
-    (Fault::OutOfMemory, "out-of-memory"),
-    (Fault::ForkFails, "fork-fails"),
-    (Fault::DiskFull, "disk-full"),
-    (Fault::DiskUnreadable, "disk-unreadable"),
-    (Fault::SyncFails, "sync-fails"),
-    (Fault::DiskHangs, "disk-hangs"),
-    (Fault::Dies, "dies"),
-    (Fault::WrongKey, "wrong-key"),
-    (Fault::ByHand, "by-hand"),
-    (Fault::Keyless, "keyless"),
-    (Fault::Malformed, "malformed"),
-    (Fault::ServiceDies, "service-dies"),
-    (Fault::ServiceHangs, "service-hangs"),
-    (Fault::Unanswered, "unanswered"),
-    (Fault::Anew, "anew"),
-    (Fault::Port, "port"),
-    (Fault::Router, "router"),
-    (Fault::Maintenance, "maintenance"),
-    (Fault::Led, "led"),
-    (Fault::Leaderless, "leaderless"),
-    (Fault::Mute, "mute"),
-    (Fault::Witness, "witness"),
+const IDS: [(SimFaultKind, &str); 67] = [
+    (SimFaultKind::Loss, "loss"),
+    (SimFaultKind::Burst, "burst"),
+    (SimFaultKind::Partition, "partition"),
+    (SimFaultKind::Filter, "filter"),
+    (SimFaultKind::OneWay, "one-way"),
+    (SimFaultKind::Partial, "partial"),
+    (SimFaultKind::Carrier, "carrier"),
+    (SimFaultKind::Delay, "delay"),
+    (SimFaultKind::Duplicate, "duplicate"),
+    (SimFaultKind::Corrupt, "corrupt"),
+    (SimFaultKind::SerialNoise, "serial-noise"),
+    (SimFaultKind::HeartKilled, "heart-killed"),
+    (SimFaultKind::HandsKilled, "hands-killed"),
+    (SimFaultKind::Pause, "pause"),
+    (SimFaultKind::PowerCut, "power-cut"),
+    (SimFaultKind::ClockRate, "clock-rate"),
+    (SimFaultKind::StartFails, "start-fails"),
+    (SimFaultKind::StopFails, "stop-fails"),
+    (SimFaultKind::Hang, "hang"),
+    (SimFaultKind::Slow, "slow"),
+    (SimFaultKind::Operator, "operator"),
+    (SimFaultKind::Replay, "replay"),
+    (SimFaultKind::Bursts, "bursts"),
+    (SimFaultKind::Flapping, "flapping"),
+    (SimFaultKind::Tail, "tail"),
+    (SimFaultKind::Reorder, "reorder"),
+    (SimFaultKind::Flood, "flood"),
+    (SimFaultKind::AllKilled, "all-killed"),
+    (SimFaultKind::PauseAll, "pause-all"),
+    (SimFaultKind::Freeze, "freeze"),
+    (SimFaultKind::Suspend, "suspend"),
+    (SimFaultKind::Starved, "starved"),
+    (SimFaultKind::StateLost, "state-lost"),
+    (SimFaultKind::StateTorn, "state-torn"),
+    (SimFaultKind::StateOld, "state-old"),
+    (SimFaultKind::WallClock, "wall-clock"),
+    (SimFaultKind::StartLies, "start-lies"),
+    (SimFaultKind::StatusLies, "status-lies"),
+    (SimFaultKind::Configuration, "configuration"),
+    (SimFaultKind::Clone, "clone"),
+    (SimFaultKind::Both, "both"),
+    (SimFaultKind::Reload, "reload"),
+    (SimFaultKind::ReplayNewborn, "replay-newborn"),
+    (SimFaultKind::ReplayUnheard, "replay-unheard"),
+    (SimFaultKind::Forged, "forged"),
+    (SimFaultKind::OutOfMemory, "out-of-memory"),
+    (SimFaultKind::ForkFails, "fork-fails"),
+    (SimFaultKind::DiskFull, "disk-full"),
+    (SimFaultKind::DiskUnreadable, "disk-unreadable"),
+    (SimFaultKind::SyncFails, "sync-fails"),
+    (SimFaultKind::DiskHangs, "disk-hangs"),
+    (SimFaultKind::Dies, "dies"),
+    (SimFaultKind::WrongKey, "wrong-key"),
+    (SimFaultKind::ByHand, "by-hand"),
+    (SimFaultKind::Keyless, "keyless"),
+    (SimFaultKind::Malformed, "malformed"),
+    (SimFaultKind::ServiceDies, "service-dies"),
+    (SimFaultKind::ServiceHangs, "service-hangs"),
+    (SimFaultKind::Unanswered, "unanswered"),
+    (SimFaultKind::Revert, "anew"),
+    (SimFaultKind::Port, "port"),
+    (SimFaultKind::Router, "router"),
+    (SimFaultKind::Maintenance, "maintenance"),
+    (SimFaultKind::Led, "led"),
+    (SimFaultKind::Leaderless, "leaderless"),
+    (SimFaultKind::Mute, "mute"),
+    (SimFaultKind::Witness, "witness"),
 ];
 
 /// How often each fault was injected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Injected(BTreeMap<Fault, u64>);
+pub struct InjectedCounts(BTreeMap<SimFaultKind, u64>);
 
-impl Injected {
-    pub(crate) fn count(&mut self, fault: Fault) {
+impl InjectedCounts {
+    pub(crate) fn count(&mut self, fault: SimFaultKind) {
         *self.0.entry(fault).or_default() += 1;
     }
 
     /// Adds the counts of another run.
-    pub fn add(&mut self, other: &Injected) {
+    pub fn add(&mut self, other: &InjectedCounts) {
         for (fault, times) in &other.0 {
             *self.0.entry(*fault).or_default() += times;
         }
     }
 
     /// Returns how often a fault was injected.
-    pub fn times(&self, fault: Fault) -> u64 {
+    pub fn times(&self, fault: SimFaultKind) -> u64 {
         self.0.get(&fault).copied().unwrap_or(0)
     }
 
@@ -323,10 +323,10 @@ impl Injected {
     }
 }
 
-impl fmt::Display for Injected {
+impl fmt::Display for InjectedCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let words: Vec<String> =
-            Fault::ALL.iter().map(|fault| format!("{} {}", fault.id(), self.times(*fault))).collect();
+            SimFaultKind::ALL.iter().map(|fault| format!("{} {}", fault.id(), self.times(*fault))).collect();
         f.write_str(&words.join(", "))
     }
 }

@@ -1,11 +1,11 @@
 //! Measures the simulator's speed on an idle pair with a heartbeat every 200 ms.
 
 use crate::clock::MS;
-use crate::network::Medium;
-use crate::oracle::Violation;
-use crate::plan::{Plan, groups_of, timing_of};
+use crate::network::SimLinkKind;
+use crate::oracle::InvariantViolation;
+use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::run::play;
-use crate::script::{Act, Ending, Script, Step};
+use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
 use systole_core::{Failback, LinkName, NodeName};
 
 /// The simulated duration of one measurement.
@@ -15,18 +15,18 @@ const SPAN_MS: u64 = 6 * 3_600_000;
 ///
 /// # Errors
 /// The idle pair violated an invariant.
-pub fn quiet(serial: bool) -> Result<f64, Violation> {
+pub fn quiet(serial: bool) -> Result<f64, InvariantViolation> {
     let names: Vec<NodeName> = ["ada", "bob"].iter().filter_map(|n| NodeName::new(n).ok()).collect();
     let second = if serial {
-        (LinkName("/dev/ttyS0".into()), Medium::Serial { baud: 115_200 })
+        (LinkName("/dev/ttyS0".into()), SimLinkKind::Serial { baud: 115_200 })
     } else {
-        (LinkName("eth1".into()), Medium::Lan)
+        (LinkName("eth1".into()), SimLinkKind::Lan)
     };
-    let links = vec![(LinkName("eth0".into()), Medium::Lan), second];
+    let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), second];
     let timing = timing_of([200, 600, 1000, 5000]);
-    let plan = Plan::alike(&names, links, timing, Failback::On, &groups_of(&names, 1));
-    let acts = (0..2).map(|node| Step { at_ms: 0, act: Act::Boot { node } }).collect();
-    let script = Script { plan, dice: 1, acts, ending: Ending::After { ms: SPAN_MS } };
+    let plan = ClusterPlan::uniform(&names, links, timing, Failback::On, &groups_of(&names, 1));
+    let acts = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
+    let script = SimScript { plan, dice: 1, acts, ending: ScriptEnding::After { ms: SPAN_MS } };
     let before = processor_ns();
     let report = play(&script, false);
     let taken = processor_ns().saturating_sub(before);

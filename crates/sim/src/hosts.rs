@@ -2,37 +2,37 @@
 
 use crate::acting::count_cause;
 use crate::run::nanos;
-use crate::world::{Happening, World};
+use crate::world::{ScheduledEvent, SimWorld};
 use systole_core::Input;
 
 /// The faults of one ping node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Host {
+pub(crate) struct SimPingNode {
     /// The number of active faults that keep it from answering anybody.
     down: u32,
     /// For each node, the number of active faults that keep the host from answering it.
     cut: Vec<u32>,
 }
 
-impl World {
+impl SimWorld {
     /// Starts a node's pings, which repeat every keepalive.
     pub(crate) fn pings_begin(&mut self, index: usize) {
-        if !self.plan.hosts().is_empty() && !self.nodes[index].old {
-            let life = self.nodes[index].life;
-            self.push(self.now, Happening::Pings { node: index, life });
+        if !self.plan.hosts().is_empty() && !self.nodes[index].legacy {
+            let life = self.nodes[index].incarnation;
+            self.push(self.now, ScheduledEvent::Pings { node: index, life });
         }
     }
 
     /// Sends one round of pings. A stalled node sends its next round when it resumes.
     pub(crate) fn ping(&mut self, index: usize, life: u64) {
         let node = &self.nodes[index];
-        if node.life != life || node.core.is_none() {
+        if node.incarnation != life || node.core.is_none() {
             return;
         }
         let keepalive = nanos(node.settings.timing.keepalive());
         let next = node.paused_until.unwrap_or(self.now + keepalive);
         let runs = node.runs();
-        self.push(next.max(self.now + 1), Happening::Pings { node: index, life });
+        self.push(next.max(self.now + 1), ScheduledEvent::Pings { node: index, life });
         if !runs {
             return;
         }
@@ -52,7 +52,7 @@ impl World {
         there && self.nodes[index].pulled.first().is_none_or(|causes| *causes == 0)
     }
 
-    pub(crate) fn unanswer(&mut self, host: usize, by: Option<usize>, on: bool) {
+    pub(crate) fn set_ping_fault(&mut self, host: usize, by: Option<usize>, on: bool) {
         let count = self.nodes.len();
         let Some(host) = self.hosts.get_mut(host) else { return };
         match by {
@@ -65,7 +65,7 @@ impl World {
     }
 
     /// Repairs all faults of ping nodes.
-    pub(crate) fn hosts_mend(&mut self) {
-        self.hosts.iter_mut().for_each(|host| *host = Host::default());
+    pub(crate) fn repair_ping_nodes(&mut self) {
+        self.hosts.iter_mut().for_each(|host| *host = SimPingNode::default());
     }
 }

@@ -1,10 +1,10 @@
 //! Runs many seeds on several threads, until one fails or all have passed.
 
 use crate::clock::SECOND;
-use crate::fault::{Fault, Injected};
-use crate::oracle::Violation;
-use crate::run::Report;
-use crate::totals::Totals;
+use crate::fault::{InjectedCounts, SimFaultKind};
+use crate::oracle::InvariantViolation;
+use crate::run::RunReport;
+use crate::totals::RunTotals;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -12,24 +12,24 @@ use std::time::{Duration, Instant};
 
 /// The accumulated results of a search.
 #[derive(Debug, Default)]
-pub struct Bag {
+pub struct HuntResults {
     /// The number of seeds.
     pub seeds: u64,
     /// The total simulated time.
     pub simulated_ns: u128,
     /// The faults injected in all runs.
-    pub injected: Injected,
+    pub injected: InjectedCounts,
     /// The statistics of all runs.
-    pub totals: Totals,
+    pub totals: RunTotals,
     /// The seeds that failed.
-    pub failed: BTreeMap<u64, Violation>,
+    pub failed: BTreeMap<u64, InvariantViolation>,
 }
 
 /// The parameters of a search.
 #[derive(Debug, Clone, Copy)]
-pub struct Hunt {
+pub struct HuntOptions {
     /// The function that runs one seed.
-    pub run: fn(u64, bool) -> Report,
+    pub run: fn(u64, bool) -> RunReport,
     /// The first seed.
     pub from: u64,
     /// The number of seeds.
@@ -44,23 +44,23 @@ pub struct Hunt {
 
 /// A report during a search.
 #[derive(Debug)]
-pub enum News<'a> {
+pub enum HuntUpdate<'a> {
     /// The results and the elapsed time, reported every few seconds and at the end.
-    Progress(&'a Bag, Duration),
+    Progress(&'a HuntResults, Duration),
     /// A failed seed, reported at once so that an interrupted search loses nothing.
-    Failed(u64, &'a Violation),
+    Failed(u64, &'a InvariantViolation),
 }
 
 /// The interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Runs the seeds, and reports progress and failures to `tell`.
-pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
+pub fn hunt(which: &HuntOptions, tell: impl Fn(HuntUpdate<'_>)) -> HuntResults {
     let begun = Instant::now();
     let next = AtomicU64::new(which.from);
     let end = AtomicU64::new(which.from.saturating_add(which.seeds));
-    let (sender, reports) = mpsc::channel::<Report>();
-    let mut bag = Bag::default();
+    let (sender, reports) = mpsc::channel::<RunReport>();
+    let mut bag = HuntResults::default();
     std::thread::scope(|scope| {
         for _ in 0..which.jobs.max(1) {
             let (sender, next, end) = (sender.clone(), &next, &end);
@@ -82,7 +82,7 @@ pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
             bag.injected.add(&report.injected);
             bag.totals.add(&report.totals);
             if let Some(violation) = report.violation {
-                tell(News::Failed(report.seed, &violation));
+                tell(HuntUpdate::Failed(report.seed, &violation));
                 if !which.all {
                     end.fetch_min(report.seed, Ordering::Relaxed);
                 }
@@ -90,16 +90,16 @@ pub fn hunt(which: &Hunt, tell: impl Fn(News<'_>)) -> Bag {
             }
             if told.elapsed() > PROGRESS_EVERY {
                 told = Instant::now();
-                tell(News::Progress(&bag, begun.elapsed()));
+                tell(HuntUpdate::Progress(&bag, begun.elapsed()));
             }
         }
     });
-    tell(News::Progress(&bag, begun.elapsed()));
+    tell(HuntUpdate::Progress(&bag, begun.elapsed()));
     bag
 }
 
 /// Formats a progress report.
-pub fn line(bag: &Bag, taken: Duration) -> String {
+pub fn line(bag: &HuntResults, taken: Duration) -> String {
     let seconds = taken.as_secs_f64().max(0.001);
     let simulated = bag.simulated_ns as f64 / SECOND as f64;
     format!(
@@ -110,6 +110,6 @@ pub fn line(bag: &Bag, taken: Duration) -> String {
         simulated / seconds,
         bag.injected.total(),
         bag.injected.kinds(),
-        Fault::ALL.len()
+        SimFaultKind::ALL.len()
     )
 }

@@ -1,20 +1,20 @@
 //! The simulated hands process and its agents: jobs that take time, fail or hang, and the death of either daemon
 //! process.
 
-use crate::acting::{Kept, Right};
-use crate::agents::{Resource, warm};
+use crate::acting::{PendingWrite, SimAddressLifetime};
+use crate::agents::{SimResource, warm};
 use crate::clock::{MS, SECOND};
-use crate::world::{Happening, World};
-use systole_core::{Condition, Generation, Input, Job, JobId, JobKind, Message, Outcome};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{Generation, GroupCondition, Input, Job, JobId, JobKind, JobOutcome, Message};
 
 /// The limit at which a hung agent is killed.
 const LIMIT_NS: u64 = 20 * SECOND;
 
-impl World {
+impl SimWorld {
     pub(crate) fn begin_job(&mut self, index: usize, job: Job) {
         let Some(group) = self.nodes[index].settings.groups.iter().position(|g| g.id == job.group) else { return };
-        self.judge_job(index, &job);
-        let newest = Some((self.nodes[index].hands_life, job.id));
+        self.check_job(index, &job);
+        let newest = Some((self.nodes[index].hands_incarnation, job.id));
         if job.addresses_first && self.nodes[index].hands_up {
             let resource = &mut self.nodes[index].resources[group];
             resource.lose_address();
@@ -28,8 +28,8 @@ impl World {
             if !self.nodes[index].resources[group].holds {
                 self.oracle.placed.remove(&group);
             }
-            self.judge_start(index, group);
-            self.judge_fenced(index, group);
+            self.check_start(index, group);
+            self.check_fenced(index, group);
             self.promote(index, group);
         }
         self.stops += u64::from(matches!(job.kind, JobKind::Stop | JobKind::Yield));
@@ -43,7 +43,7 @@ impl World {
             self.cancelled(index, group, old);
         }
         let resource = &self.nodes[index].resources[group];
-        let manners = resource.manners;
+        let manners = resource.faults;
         let moves = job.kind == JobKind::Yield || job.kind == JobKind::Start && resource.is_ready();
         let span = match (manners.hangs, manners.slow) {
             // Only the address moves, which needs no agent.
@@ -61,41 +61,41 @@ impl World {
         if job.kind == JobKind::Start {
             resource.held_since = if resource.holds { resource.held_since } else { now };
             // From the first moment of a start the address may be there.
-            (resource.holds, resource.right) = (true, None);
-            if resource.found == Condition::Stopped {
-                resource.found = Condition::Partial;
+            (resource.holds, resource.lifetime) = (true, None);
+            if resource.found == GroupCondition::Stopped {
+                resource.found = GroupCondition::Partial;
             }
         }
         self.input_later(index, job.id, group, span);
     }
 
     fn input_later(&mut self, node: usize, id: JobId, group: usize, span: u64) {
-        let hands_life = self.nodes[node].hands_life;
-        self.push(self.now + span, Happening::JobEnds { node, hands_life, group, id });
+        let hands_life = self.nodes[node].hands_incarnation;
+        self.push(self.now + span, ScheduledEvent::JobEnds { node, hands_life, group, id });
     }
 
     fn cancelled(&mut self, index: usize, group: usize, id: JobId) {
         let group = self.nodes[index].settings.groups[group].id;
         // The core is being polled, so it receives this afterwards, as it would over the bridge.
-        let life = self.nodes[index].hands_life;
-        self.late.push((index, life, Input::JobDone { id, group, outcome: Outcome::Cancelled }));
+        let life = self.nodes[index].hands_incarnation;
+        self.late.push((index, life, Input::JobDone { id, group, outcome: JobOutcome::Cancelled }));
     }
 
     pub(crate) fn end_job(&mut self, index: usize, hands_life: u64, group: usize, id: JobId) {
         if self.nodes[index].resources[group].job == Some((id, JobKind::Start)) && self.keeps_primary(index, group) {
-            return self.push(self.now + 50 * MS, Happening::JobEnds { node: index, hands_life, group, id });
+            return self.push(self.now + 50 * MS, ScheduledEvent::JobEnds { node: index, hands_life, group, id });
         }
         let (is_warm, bound) = (self.is_warm(group), self.plan.bound);
         let node = &mut self.nodes[index];
-        if node.hands_life != hands_life {
+        if node.hands_incarnation != hands_life {
             return;
         }
         let resource = &mut node.resources[group];
-        let dies = resource.manners.dies > 0 && self.random.chance(500);
+        let dies = resource.faults.dies > 0 && self.random.chance(500);
         let outcome = match resource.job {
             Some((ours, _)) if ours == id && dies => {
                 resource.job = None;
-                Outcome::Cancelled
+                JobOutcome::Cancelled
             }
             Some((ours, kind)) if ours == id => {
                 resource.job = None;
@@ -106,22 +106,22 @@ impl World {
                     JobKind::Yield => warm::end_yield(resource),
                     JobKind::Warm => warm::end_warm(resource, bound),
                     JobKind::Cool => warm::end_cool(resource),
-                    JobKind::Inspect => Outcome::Found(seen(resource)),
-                    JobKind::Announce => Outcome::Done,
+                    JobKind::Inspect => JobOutcome::Found(inspect(resource)),
+                    JobKind::Announce => JobOutcome::Done,
                 }
             }
             // Announcements and cancelled jobs report no result.
             _ => return,
         };
-        if outcome == Outcome::Found(Condition::Running) {
-            self.notice(index, group);
+        if outcome == JobOutcome::Found(GroupCondition::Running) {
+            self.schedule_detection(index, group);
         }
-        if outcome == Outcome::Done {
+        if outcome == JobOutcome::Done {
             self.service_runs(index, group, id);
             // Monitoring resumes, and finds any service that died during the job.
-            self.notice(index, group);
+            self.schedule_detection(index, group);
         }
-        self.tell(|w| format!("{}: job on group {group} ends: {outcome:?}", w.nodes[index].name));
+        self.trace(|w| format!("{}: job on group {group} ends: {outcome:?}", w.nodes[index].name));
         let id_of = self.nodes[index].settings.groups[group].id;
         self.input(index, Input::JobDone { id, group: id_of, outcome });
     }
@@ -130,14 +130,14 @@ impl World {
     pub(crate) fn hands_begin(&mut self, index: usize) {
         let look = self.duration(10, 300);
         let node = &self.nodes[index];
-        let (life, hands_life) = (node.life, node.hands_life);
+        let (life, hands_life) = (node.incarnation, node.hands_incarnation);
         let at = node.releasing_until.unwrap_or(0).max(self.now) + look;
-        self.push(at, Happening::HandsReady { node: index, life, hands_life });
+        self.push(at, ScheduledEvent::HandsReady { node: index, life, hands_life });
     }
 
     pub(crate) fn hands_ready(&mut self, index: usize, life: u64, hands_life: u64) {
         let node = &mut self.nodes[index];
-        if node.core.is_none() || (node.life, node.hands_life) != (life, hands_life) {
+        if node.core.is_none() || (node.incarnation, node.hands_incarnation) != (life, hands_life) {
             return;
         }
         // After a freeze, the old process's release and the new one's start may be due in either order.
@@ -145,18 +145,18 @@ impl World {
         let node = &mut self.nodes[index];
         node.hands_up = true;
         // The new process does not know of addresses that its predecessor withheld.
-        node.resources.iter_mut().filter(|resource| resource.withheld).for_each(Resource::lose_address);
+        node.resources.iter_mut().filter(|resource| resource.withheld).for_each(SimResource::lose_address);
         let clock_now = node.clock.shows(self.now).0;
         // The remaining lifetime of an address, in whole seconds as the kernel reports it.
-        let left = |right: Right| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
-        let lasts = |r: &Resource| match (seen(r), r.right.and_then(left)) {
-            (Condition::Running, Some(for_s @ 1..)) if r.holds => Condition::Lasts { for_s },
+        let left = |right: SimAddressLifetime| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
+        let lasts = |r: &SimResource| match (inspect(r), r.lifetime.and_then(left)) {
+            (GroupCondition::Running, Some(for_s @ 1..)) if r.holds => GroupCondition::Lasts { for_s },
             (other, _) => other,
         };
         let found: Vec<_> = node.settings.groups.iter().zip(&node.resources).map(|(g, r)| (g.id, lasts(r))).collect();
         let watch = &mut self.oracle.watches[index];
-        let until = |condition: &Condition| match condition {
-            Condition::Lasts { for_s } => Some(clock_now + u64::from(*for_s) * SECOND),
+        let until = |condition: &GroupCondition| match condition {
+            GroupCondition::Lasts { for_s } => Some(clock_now + u64::from(*for_s) * SECOND),
             _ => None,
         };
         watch.leftovers = found.iter().filter_map(|(id, condition)| Some((*id, until(condition)?))).collect();
@@ -165,14 +165,14 @@ impl World {
         if let Some(generation) =
             self.nodes[index].generation_in_force().filter(|g| *g > self.nodes[index].disk.generation)
         {
-            self.begin_keeping(index, Kept::Own(Generation(generation)));
+            self.begin_write(index, PendingWrite::Own(Generation(generation)));
         }
-        self.tell_gaps(index);
-        self.tell_arp_suppression(index);
-        self.tell_pause(index);
+        self.report_gaps(index);
+        self.report_arp_suppression(index);
+        self.restore_maintenance(index);
         self.input(index, Input::HandsUp { found });
-        self.pages_begin(index);
-        self.watch_again(index);
+        self.start_leader_checks(index);
+        self.resume_monitoring(index);
     }
 
     /// Kills the hands process and its running agents. Services keep running.
@@ -182,12 +182,12 @@ impl World {
             return;
         }
         node.hands_up = false;
-        node.hands_life += 1;
+        node.hands_incarnation += 1;
         node.releasing_until = None;
-        node.keeping = 0;
+        node.pending_writes = 0;
         node.resources.iter_mut().for_each(|r| (r.job, r.told) = (None, None));
-        self.copies_forget(index, true);
-        self.tell(|w| format!("{}: hands is killed", w.nodes[index].name));
+        self.reset_replicas(index, true);
+        self.trace(|w| format!("{}: hands is killed", w.nodes[index].name));
         self.input(index, Input::HandsDown);
         self.hands_begin(index);
     }
@@ -202,39 +202,41 @@ impl World {
             let resource = &mut self.nodes[index].resources[group];
             (resource.holds, resource.taken_away) = (resource.holds && lasts, false);
             resource.job = None;
-            if resource.found != Condition::Stopped {
-                resource.found = Condition::Partial;
-                longest = longest.max(if resource.manners.hangs > 0 { LIMIT_NS } else { span });
+            if resource.found != GroupCondition::Stopped {
+                resource.found = GroupCondition::Partial;
+                longest = longest.max(if resource.faults.hangs > 0 { LIMIT_NS } else { span });
             }
         }
         let node = &mut self.nodes[index];
-        let (at, hands_life) = (self.now + longest, node.hands_life);
+        let (at, hands_life) = (self.now + longest, node.hands_incarnation);
         node.releasing_until = Some(at);
-        self.push(at, Happening::Released { node: index, hands_life });
+        self.push(at, ScheduledEvent::Released { node: index, hands_life });
     }
 
     pub(crate) fn released(&mut self, index: usize, hands_life: u64) {
         let releasing = self.nodes[index].releasing_until.take().is_some();
-        if releasing && self.nodes[index].hands_life == hands_life {
+        if releasing && self.nodes[index].hands_incarnation == hands_life {
             for resource in &mut self.nodes[index].resources {
                 resource.holds = false;
-                if resource.manners.stop_fails == 0 && resource.manners.hangs == 0 {
-                    (resource.found, resource.warm, resource.down) = (Condition::Stopped, false, None);
+                if resource.faults.stop_fails == 0 && resource.faults.hangs == 0 {
+                    (resource.found, resource.warm, resource.down) = (GroupCondition::Stopped, false, None);
                 }
             }
             self.nodes[index].refuses_from = Some(self.now);
             let (words, useful) = std::mem::take(&mut self.nodes[index].last_words);
             let node = &self.nodes[index];
-            if node.core.is_none() && self.now < useful && node.resources.iter().all(|r| r.found == Condition::Stopped)
+            if node.core.is_none()
+                && self.now < useful
+                && node.resources.iter().all(|r| r.found == GroupCondition::Stopped)
             {
-                self.say_last_words(index, &words);
+                self.send_shutdown_messages(index, &words);
             }
         }
     }
 
     /// Sends the shutdown messages that the heart process prepared.
-    fn say_last_words(&mut self, index: usize, words: &[Message]) {
-        self.tell(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
+    fn send_shutdown_messages(&mut self, index: usize, words: &[Message]) {
+        self.trace(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
         let forgot = self.oracle.is_forgetful(index);
         for message in words {
             self.oracle.said(index, message, None, self.now);
@@ -248,42 +250,42 @@ impl World {
 }
 
 /// Returns the result of an inspection, which sees the address directly but relies on agents for services.
-fn seen(resource: &Resource) -> Condition {
-    if resource.down.is_some() && resource.told != resource.down && resource.manners.service_hangs > 0 && resource.holds
+fn inspect(resource: &SimResource) -> GroupCondition {
+    if resource.down.is_some() && resource.told != resource.down && resource.faults.service_hangs > 0 && resource.holds
     {
         // A hung service looks as if it runs. An inspection includes the health check only for a service that has
         // already failed.
-        return Condition::Running;
+        return GroupCondition::Running;
     }
-    if resource.manners.status_lies > 0 && resource.found == Condition::Running {
-        return Condition::Partial;
+    if resource.faults.status_lies > 0 && resource.found == GroupCondition::Running {
+        return GroupCondition::Partial;
     }
     resource.found
 }
 
-fn end_start(resource: &mut Resource) -> Outcome {
-    if resource.manners.start_fails == 0 && resource.manners.hangs == 0 {
+fn end_start(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.start_fails == 0 && resource.faults.hangs == 0 {
         // The address is up in any case. The agent's report about the service is believed.
-        resource.lied = resource.manners.start_lies > 0;
+        resource.lied = resource.faults.start_lies > 0;
         (resource.down, resource.warm) = (None, !resource.lied);
-        resource.found = if resource.lied { Condition::Partial } else { Condition::Running };
-        return Outcome::Done;
+        resource.found = if resource.lied { GroupCondition::Partial } else { GroupCondition::Running };
+        return JobOutcome::Done;
     }
     match end_stop(resource) {
-        Outcome::Done => Outcome::Failed { why: "apache2: exit code 1".into() },
+        JobOutcome::Done => JobOutcome::Failed { why: "apache2: exit code 1".into() },
         other => other,
     }
 }
 
-pub(crate) fn end_stop(resource: &mut Resource) -> Outcome {
-    if resource.manners.stop_lies {
-        return Outcome::Done;
+pub(crate) fn end_stop(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.stop_lies {
+        return JobOutcome::Done;
     }
-    if resource.manners.stop_fails > 0 || resource.manners.hangs > 0 {
-        resource.found = Condition::Partial;
-        return Outcome::Stuck { why: "apache2: failed to stop".into() };
+    if resource.faults.stop_fails > 0 || resource.faults.hangs > 0 {
+        resource.found = GroupCondition::Partial;
+        return JobOutcome::Stuck { why: "apache2: failed to stop".into() };
     }
-    (resource.holds, resource.found, resource.down) = (false, Condition::Stopped, None);
+    (resource.holds, resource.found, resource.down) = (false, GroupCondition::Stopped, None);
     (resource.warm, resource.withheld) = (false, false);
-    Outcome::Done
+    JobOutcome::Done
 }

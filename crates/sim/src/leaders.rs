@@ -3,8 +3,8 @@
 use crate::acting::count_cause;
 use crate::clock::{MS, SECOND};
 use crate::run::nanos;
-use crate::world::{Happening, World};
-use systole_core::{Input, Lead, NodeName};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{Input, LeaderState, NodeName};
 
 /// The interval of the leader check.
 pub(crate) const PERIOD: u64 = SECOND;
@@ -13,7 +13,7 @@ const SWITCH: u64 = 500 * MS;
 
 /// The leader election of an application that runs on every node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Leader {
+pub(crate) struct LeaderElection {
     node: Option<usize>,
     /// The number of active faults that prevent an election.
     none: u32,
@@ -23,7 +23,7 @@ pub(crate) struct Leader {
     choice: u64,
 }
 
-impl World {
+impl SimWorld {
     fn follows(&self, group: usize) -> bool {
         self.plan.groups().get(group).is_some_and(|group| group.follows)
     }
@@ -39,7 +39,7 @@ impl World {
     }
 
     /// The extra time for which a group may stay unserved after its leader has died.
-    pub(crate) fn led_late(&self) -> u64 {
+    pub(crate) fn election_delay(&self) -> u64 {
         if self.following().is_empty() { 0 } else { self.election() + PERIOD }
     }
 
@@ -53,7 +53,7 @@ impl World {
         for group in self.following() {
             let works = self.leaders[group].node.is_some_and(|node| self.may_lead(node, group));
             if !works {
-                self.choose(group, None, self.election());
+                self.start_election(group, None, self.election());
             }
         }
     }
@@ -67,22 +67,22 @@ impl World {
     }
 
     /// Removes the leader, and elects `to` or another eligible node after a delay.
-    fn choose(&mut self, group: usize, to: Option<usize>, after: u64) {
+    fn start_election(&mut self, group: usize, to: Option<usize>, after: u64) {
         let leader = &mut self.leaders[group];
         leader.node = None;
         leader.choice += 1;
         let choice = leader.choice;
-        self.push(self.now + after, Happening::Leads { group, to, choice });
+        self.push(self.now + after, ScheduledEvent::Leads { group, to, choice });
     }
 
     /// Moves the leader, as `patronictl switchover` does.
     pub(crate) fn switch_over(&mut self, group: usize, to: usize) {
         if self.follows(group) && self.leaders[group].node.is_some_and(|node| node != to) && self.may_lead(to, group) {
-            self.choose(group, Some(to), SWITCH);
+            self.start_election(group, Some(to), SWITCH);
         }
     }
 
-    pub(crate) fn chosen(&mut self, group: usize, to: Option<usize>, choice: u64) {
+    pub(crate) fn finish_election(&mut self, group: usize, to: Option<usize>, choice: u64) {
         if self.leaders[group].choice != choice || self.leaders[group].none > 0 {
             return;
         }
@@ -92,7 +92,7 @@ impl World {
         let chosen = able.find(|node| self.may_lead(*node, group));
         drop(able);
         self.leaders[group].node = chosen;
-        self.tell(|w| {
+        self.trace(|w| {
             let name = chosen.map_or("nobody", |node| w.nodes[node].name.as_str());
             format!("the application of group {group} is led by {name}")
         });
@@ -104,7 +104,7 @@ impl World {
         if on {
             self.leaders[group].node = None;
         } else if self.leaders[group].none == 0 && self.follows(group) {
-            self.choose(group, None, self.election());
+            self.start_election(group, None, self.election());
         }
     }
 
@@ -117,7 +117,7 @@ impl World {
     }
 
     /// Repairs all faults of elections and leader checks.
-    pub(crate) fn leaders_mend(&mut self) {
+    pub(crate) fn repair_leaders(&mut self) {
         for group in self.following() {
             (self.leaders[group].mute, self.leaders[group].none) = (Vec::new(), 0);
         }
@@ -125,43 +125,45 @@ impl World {
     }
 
     /// Starts the periodic leader checks of a new hands process.
-    pub(crate) fn pages_begin(&mut self, index: usize) {
+    pub(crate) fn start_leader_checks(&mut self, index: usize) {
         self.nodes[index].led.fill(None);
-        if !self.following().is_empty() && !self.nodes[index].old {
-            let hands_life = self.nodes[index].hands_life;
-            self.push(self.now, Happening::Page { node: index, hands_life });
+        if !self.following().is_empty() && !self.nodes[index].legacy {
+            let hands_life = self.nodes[index].hands_incarnation;
+            self.push(self.now, ScheduledEvent::LeaderCheck { node: index, hands_life });
         }
     }
 
-    fn page_says(&self, index: usize, group: usize) -> Lead {
+    fn leader_check_result(&self, index: usize, group: usize) -> LeaderState {
         let mute = self.leaders[group].mute.get(index).is_some_and(|causes| *causes > 0);
         match self.leads(index, group) {
-            _ if mute => Lead::Unclear,
-            true => Lead::Here,
-            false => Lead::NotHere,
+            _ if mute => LeaderState::Unclear,
+            true => LeaderState::Here,
+            false => LeaderState::NotHere,
         }
     }
 
     /// Does the core of this node have the current results of its leader checks?
     pub(crate) fn has_reported_leaders(&self, index: usize) -> bool {
-        self.following().into_iter().all(|group| self.nodes[index].led[group] == Some(self.page_says(index, group)))
+        self.following()
+            .into_iter()
+            .all(|group| self.nodes[index].led[group] == Some(self.leader_check_result(index, group)))
     }
 
-    pub(crate) fn ask_pages(&mut self, index: usize, hands_life: u64) {
-        if self.nodes[index].hands_life != hands_life || !self.nodes[index].hands_up {
+    pub(crate) fn run_leader_checks(&mut self, index: usize, hands_life: u64) {
+        if self.nodes[index].hands_incarnation != hands_life || !self.nodes[index].hands_up {
             return;
         }
-        self.push(self.now + PERIOD, Happening::Page { node: index, hands_life });
+        self.push(self.now + PERIOD, ScheduledEvent::LeaderCheck { node: index, hands_life });
         for group in self.following() {
-            let lead = self.page_says(index, group);
+            let lead = self.leader_check_result(index, group);
             if self.nodes[index].led[group].replace(lead) != Some(lead) {
                 let id = self.plan.groups()[group].id;
                 let said = match lead {
-                    Lead::Here => "this node is the leader",
-                    Lead::NotHere => "this node is not the leader",
-                    Lead::Unclear => "the leader check gets no response",
+                    LeaderState::Here => "this node is the leader",
+                    LeaderState::NotHere => "this node is not the leader",
+                    LeaderState::Unclear => "the leader check gets no response",
                 };
-                self.input(index, Input::Followed { group: id, lead, said: said.into() });
+                self.input(index, Input::LeaderChecked { group: id, lead, said: said.into() });
             }
         }
     }

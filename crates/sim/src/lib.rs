@@ -46,9 +46,9 @@ pub mod tape;
 pub mod totals;
 pub mod world;
 
-pub use fault::{Fault, Injected};
-pub use misfortune::draw;
-pub use oracle::{Invariant, Violation};
-pub use plan::Plan;
-pub use run::{Report, play, run, run_data, run_harmless, run_interruption, run_pulse, run_ready};
-pub use script::Script;
+pub use fault::{InjectedCounts, SimFaultKind};
+pub use misfortune::generate_script;
+pub use oracle::{Invariant, InvariantViolation};
+pub use plan::ClusterPlan;
+pub use run::{RunReport, play, run, run_data, run_harmless, run_host_probe, run_interruption, run_ready};
+pub use script::SimScript;

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use systole_sim::hunt::{Hunt, News, hunt, line};
+use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, line};
 use systole_sim::kept::KEPT;
-use systole_sim::scope::{Broken, Situation, explore};
+use systole_sim::scope::{FailedCase, ScopeSituation, explore};
 
 const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--pulse|--data|--ready|--outage]
        systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--pulse|--data|--ready|--outage]
@@ -23,11 +23,11 @@ const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--p
 /// The number of trace lines shown for a failed seed without `--verbose`.
 const LAST_LINES: usize = 40;
 
-type Run = fn(u64, bool) -> systole_sim::Report;
+type Run = fn(u64, bool) -> systole_sim::RunReport;
 /// The options that select a specialised generator.
 const KINDS: [(&str, Run); 5] = [
     ("--harmless", systole_sim::run_harmless),
-    ("--pulse", systole_sim::run_pulse),
+    ("--pulse", systole_sim::run_host_probe),
     ("--data", systole_sim::run_data),
     ("--ready", systole_sim::run_ready),
     ("--outage", systole_sim::run_interruption),
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
     };
     let value = |name: &str| values.get(name).copied();
     match (command.as_str(), value("--seed")) {
-        ("run", Some(seed)) => tell(&run(seed, true), verbose),
+        ("run", Some(seed)) => print_report(&run(seed, true), verbose),
         ("figure", _) => figure(),
         ("kept", _) => play_kept(),
         ("shrink", Some(seed)) => shorten(seed),
@@ -79,7 +79,7 @@ fn main() -> ExitCode {
             let jobs = usize::try_from(value("--jobs").unwrap_or(1)).unwrap_or(1);
             let limit = value("--seconds").map(Duration::from_secs);
             let seeds = value("--seeds").unwrap_or(if limit.is_some() { u64::MAX } else { 1000 });
-            search(&Hunt { run, from: value("--from").unwrap_or(0), seeds, jobs, limit, all })
+            search(&HuntOptions { run, from: value("--from").unwrap_or(0), seeds, jobs, limit, all })
         }
         ("scopes", _) => {
             let number = |name: &str| usize::try_from(value(name).unwrap_or(1)).unwrap_or(1).max(1);
@@ -118,7 +118,7 @@ fn figure() -> ExitCode {
 
 /// Explores all situations, several at a time.
 fn scopes(stride: usize, jobs: usize) -> ExitCode {
-    let situations = Situation::all();
+    let situations = ScopeSituation::all();
     let (next, failed, cases) = (AtomicUsize::new(0), AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for _ in 0..jobs {
@@ -134,9 +134,9 @@ fn scopes(stride: usize, jobs: usize) -> ExitCode {
                     };
                     cases.fetch_add(count, Ordering::Relaxed);
                     eprintln!("{situation:?}: {count} cases");
-                    if let Some(Broken { case, violation }) = broken {
+                    if let Some(FailedCase { case, violation }) = broken {
                         failed.store(true, Ordering::Relaxed);
-                        let story = systole_sim::scope::tell(*situation, case).unwrap_or_default();
+                        let story = systole_sim::scope::trace(*situation, case).unwrap_or_default();
                         println!("{}\n{situation:?}, {case}: {violation}", story.join("\n"));
                     }
                 }
@@ -147,11 +147,11 @@ fn scopes(stride: usize, jobs: usize) -> ExitCode {
     if failed.into_inner() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-fn tell(report: &systole_sim::Report, verbose: bool) -> ExitCode {
+fn print_report(report: &systole_sim::RunReport, verbose: bool) -> ExitCode {
     let seed = report.seed;
-    let skipped = if verbose { 0 } else { report.story.len().saturating_sub(LAST_LINES) };
+    let skipped = if verbose { 0 } else { report.trace.len().saturating_sub(LAST_LINES) };
     if verbose || report.violation.is_some() {
-        report.story.iter().skip(skipped).for_each(|line| println!("{}", line.text));
+        report.trace.iter().skip(skipped).for_each(|line| println!("{}", line.text));
     }
     println!("faults: {}", report.injected);
     println!("{}", report.totals);
@@ -181,18 +181,18 @@ fn play_kept() -> ExitCode {
 }
 
 fn shorten(seed: u64) -> ExitCode {
-    let Some(shrunk) = systole_sim::shrink::shrink(&systole_sim::draw(seed)) else {
+    let Some(shrunk) = systole_sim::shrink::shrink(&systole_sim::generate_script(seed)) else {
         println!("seed {seed} breaks no invariant");
         return ExitCode::SUCCESS;
     };
-    println!("{}\nseed {seed}: {}", systole_sim::shrink::tell(&shrunk), shrunk.violation);
+    println!("{}\nseed {seed}: {}", systole_sim::shrink::render(&shrunk), shrunk.violation);
     ExitCode::FAILURE
 }
 
-fn search(which: &Hunt) -> ExitCode {
+fn search(which: &HuntOptions) -> ExitCode {
     let bag = hunt(which, |news| match news {
-        News::Progress(bag, taken) => eprintln!("{}", line(bag, taken)),
-        News::Failed(seed, violation) => println!("seed {seed}: {violation}"),
+        HuntUpdate::Progress(bag, taken) => eprintln!("{}", line(bag, taken)),
+        HuntUpdate::Failed(seed, violation) => println!("seed {seed}: {violation}"),
     });
     println!("faults: {}", bag.injected);
     println!("{}", bag.totals);

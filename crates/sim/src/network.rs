@@ -1,20 +1,20 @@
 //! The simulated links. Frames pass through the real encoder, the active faults, and the real decoder.
 
 use crate::clock::MS;
-use crate::node::Waiting;
-use crate::parcel::Parcel;
+use crate::node::QueuedInput;
+use crate::parcel::InFlightFrame;
 use crate::run::nanos;
-use crate::serial::Line;
-use crate::world::{Happening, World};
-use systole_core::{Body, Input, LinkName, Message};
-use systole_wire::{Keys, Method, Stamp, message};
+use crate::serial::SimSerialQueue;
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{Input, LinkName, Message, MessageBody};
+use systole_wire::{DigestMethod, KeyRing, MessageStamp, message};
 
 /// The number of frames that the attacker keeps for replays.
 const RECORDED_MAX: usize = 400;
 
 /// Kind of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Medium {
+pub enum SimLinkKind {
     /// Datagrams in netstring form.
     Lan,
     /// Frames in text form, at this baud rate.
@@ -23,7 +23,7 @@ pub enum Medium {
 
 /// One direction between two nodes on one link.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Wire {
+pub(crate) struct LinkDirection {
     /// The number of active faults that cut it.
     pub(crate) cut: u32,
     /// The number of active faults that drop only heartbeats.
@@ -34,12 +34,12 @@ pub(crate) struct Wire {
     pub(crate) broken_at: Option<u64>,
     /// The earliest next delivery, on a LAN that preserves order.
     busy_until: u64,
-    serial: Line,
+    serial: SimSerialQueue,
 }
 
-impl Wire {
+impl LinkDirection {
     /// Delays everything in flight. `edit` is applied to heartbeats that wait for a serial line.
-    pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut Parcel)) {
+    pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut InFlightFrame)) {
         self.busy_until += span;
         self.serial.delay(span, edit);
     }
@@ -47,7 +47,7 @@ impl Wire {
 
 /// The faults that affect all links. Rates are per mille.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkConditions {
     pub(crate) loss: u64,
     pub(crate) duplicate: u64,
     pub(crate) corrupt: u64,
@@ -57,7 +57,7 @@ pub(crate) struct Weather {
     pub(crate) reorder: u64,
 }
 
-impl Weather {
+impl NetworkConditions {
     /// Returns the frames per thousand that do not arrive in time. A very late frame counts as lost.
     pub(crate) fn lost(&self) -> u64 {
         self.loss + self.corrupt + self.tail + self.reorder
@@ -66,7 +66,7 @@ impl Weather {
 
 /// The fate of a message to one node, which is the same on all links.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum FrameFate {
     #[default]
     Arrives,
     Lost,
@@ -78,31 +78,31 @@ pub(crate) enum Fate {
 
 /// A frame that an attacker has seen.
 #[derive(Debug, Clone)]
-pub(crate) struct Recorded {
+pub(crate) struct CapturedFrame {
     pub(crate) from: usize,
     pub(crate) link: usize,
-    pub(crate) parcel: Parcel,
+    pub(crate) parcel: InFlightFrame,
     /// No node could receive the original.
     pub(crate) unheard: bool,
 }
 
 /// Returns the keys of every simulated cluster. The CRC fallback only avoids a panic.
-pub(crate) fn keys() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"simulated".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
+pub(crate) fn keys() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"simulated".to_vec())]).unwrap_or_else(|_| KeyRing::crc_only())
 }
 
 /// Returns the keys of a node whose authkeys differs from the others'.
-pub(crate) fn wrong_keys() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"another one".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
+pub(crate) fn wrong_keys() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"another one".to_vec())]).unwrap_or_else(|_| KeyRing::crc_only())
 }
 
 /// Returns an attacker's keys, which match those of no node.
-pub(crate) fn strange_keys() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"a guess".to_vec())]).unwrap_or_else(|_| Keys::crc_only())
+pub(crate) fn attacker_keys() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"a guess".to_vec())]).unwrap_or_else(|_| KeyRing::crc_only())
 }
 
-impl World {
-    pub(crate) fn wire(&mut self, from: usize, to: usize, link: usize) -> &mut Wire {
+impl SimWorld {
+    pub(crate) fn wire(&mut self, from: usize, to: usize, link: usize) -> &mut LinkDirection {
         let count = self.nodes.len();
         &mut self.wires[(from * count + to) * self.links.len() + link]
     }
@@ -132,36 +132,36 @@ impl World {
 
     /// Sends a message to all peers on all links.
     pub(crate) fn send(&mut self, from: usize, said: &Message) {
-        self.said_last[from] = Some(said.clone());
-        self.play_answers(from, said);
+        self.last_sent[from] = Some(said.clone());
+        self.replay_responses(from, said);
         let fates = self.fates_of_next(from);
-        let stamp = Stamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
+        let stamp = MessageStamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
         let (net, text) = match self.parcels(from, said, stamp) {
             Ok(parcels) => parcels,
             Err(why) => return self.oracle.cannot_be_sent(self.now, &self.nodes[from].name, &why.to_string()),
         };
         for link in 0..self.links.len() {
             let parcel = match self.links[link].1 {
-                Medium::Lan => &net,
-                Medium::Serial { .. } => &text,
+                SimLinkKind::Lan => &net,
+                SimLinkKind::Serial { .. } => &text,
             };
             if self.records {
                 self.record((from, said), link, parcel);
             }
             for to in 0..self.nodes.len() {
                 let fate = fates.get(to).copied().unwrap_or_default();
-                if to != from && fate != Fate::Lost {
+                if to != from && fate != FrameFate::Lost {
                     self.send_one(from, to, link, parcel, (&said.body, fate));
                 }
             }
         }
     }
 
-    fn record(&mut self, (from, said): (usize, &Message), link: usize, parcel: &Parcel) {
+    fn record(&mut self, (from, said): (usize, &Message), link: usize, parcel: &InFlightFrame) {
         let unheard =
             (0..self.nodes.len()).all(|to| to == from || !self.passes(from, to, link) || !self.shares_key(from, to));
-        let recorded = Recorded { from, link, parcel: parcel.clone(), unheard };
-        self.keep_answer(said, &recorded);
+        let recorded = CapturedFrame { from, link, parcel: parcel.clone(), unheard };
+        self.record_response(said, &recorded);
         if self.recorded.len() < RECORDED_MAX {
             self.recorded.push(recorded);
         } else if self.random.chance(50) {
@@ -170,18 +170,25 @@ impl World {
         }
     }
 
-    fn send_one(&mut self, from: usize, to: usize, link: usize, parcel: &Parcel, (said, fate): (&Body, Fate)) {
+    fn send_one(
+        &mut self,
+        from: usize,
+        to: usize,
+        link: usize,
+        parcel: &InFlightFrame,
+        (said, fate): (&MessageBody, FrameFate),
+    ) {
         if !self.passes(from, to, link) {
             return;
         }
-        let (weather, now) = (self.weather, self.now);
+        let (weather, now) = (self.conditions, self.now);
         let delay = match self.links[link].1 {
-            Medium::Lan => {
+            SimLinkKind::Lan => {
                 let delay = self.random.span(0, 1) + self.random.below(weather.delay_ms * MS + 1);
                 if self.in_order { self.in_turn(from, to, link, delay) } else { delay }
             }
-            Medium::Serial { baud } => {
-                let Some(delay) = self.wire(from, to, link).serial.takes(said, parcel, baud, now) else { return };
+            SimLinkKind::Serial { baud } => {
+                let Some(delay) = self.wire(from, to, link).serial.enqueue(said, parcel, baud, now) else { return };
                 delay
             }
         };
@@ -189,7 +196,7 @@ impl World {
             return;
         }
         let mut parcel = parcel.clone();
-        let is_serial = matches!(self.links[link].1, Medium::Serial { .. });
+        let is_serial = matches!(self.links[link].1, SimLinkKind::Serial { .. });
         if self.random.chance(weather.corrupt) || is_serial && self.random.chance(weather.noise) {
             let mut damaged = parcel.bytes().to_vec();
             self.damage(&mut damaged, is_serial);
@@ -197,20 +204,20 @@ impl World {
         }
         if !is_serial && self.random.chance(weather.duplicate) {
             let later = now + delay + self.random.span(0, 500);
-            self.push(later, Happening::Arrive { from, to, link, parcel: parcel.clone() });
+            self.push(later, ScheduledEvent::Arrive { from, to, link, parcel: parcel.clone() });
         }
         let keepalive = nanos(self.plan.timing().keepalive());
-        if fate == Fate::Twice {
-            self.push(now + delay + keepalive, Happening::Arrive { from, to, link, parcel: parcel.clone() });
+        if fate == FrameFate::Twice {
+            self.push(now + delay + keepalive, ScheduledEvent::Arrive { from, to, link, parcel: parcel.clone() });
         }
         let delay = if is_serial { delay } else { delay + self.extra_delay(weather) };
-        let delay = if fate == Fate::Late { delay + keepalive } else { delay };
-        self.push(now + delay, Happening::Arrive { from, to, link, parcel });
+        let delay = if fate == FrameFate::Late { delay + keepalive } else { delay };
+        self.push(now + delay, ScheduledEvent::Arrive { from, to, link, parcel });
     }
 
     /// Draws the extra delay of a frame: one to three keepalives if reordered, or up to eight seconds from a
     /// heavy-tailed distribution.
-    fn extra_delay(&mut self, weather: Weather) -> u64 {
+    fn extra_delay(&mut self, weather: NetworkConditions) -> u64 {
         if weather.reorder > 0 && self.random.chance(weather.reorder) {
             return self.keepalive_ns() + self.random.below(2 * self.keepalive_ns());
         }
@@ -230,7 +237,7 @@ impl World {
     }
 
     /// Returns the fate of the next message for each receiver. Empty outside an exhaustive search.
-    fn fates_of_next(&mut self, from: usize) -> Vec<Fate> {
+    fn fates_of_next(&mut self, from: usize) -> Vec<FrameFate> {
         if self.fates.is_empty() {
             return Vec::new();
         }
@@ -238,7 +245,8 @@ impl World {
         self.lossy_at = Some(self.now);
         let reached = |to: usize| to != from && self.nodes[to].core.is_some();
         let reached: Vec<bool> = (0..self.nodes.len()).map(reached).collect();
-        let mut next = |reached| if reached { self.fates.pop_front().unwrap_or_default() } else { Fate::default() };
+        let mut next =
+            |reached| if reached { self.fates.pop_front().unwrap_or_default() } else { FrameFate::default() };
         reached.into_iter().map(&mut next).collect()
     }
 
@@ -260,27 +268,27 @@ impl World {
     }
 
     /// Delivers a frame to a host. A stalled heart process reads it when it resumes.
-    pub(crate) fn arrive(&mut self, from: usize, to: usize, link: usize, parcel: Parcel) {
+    pub(crate) fn arrive(&mut self, from: usize, to: usize, link: usize, parcel: InFlightFrame) {
         let now = self.now;
-        let parcel = self.wire(from, to, link).serial.brings(parcel, now);
+        let parcel = self.wire(from, to, link).serial.deliver(parcel, now);
         let node = &mut self.nodes[to];
         if node.core.is_none() {
-            return self.refuse_unheard(from, to, link);
+            return self.send_port_unreachable(from, to, link);
         }
         if node.pulled[link] > 0 || node.frozen.is_some() {
             return;
         }
         if node.paused_until.is_some() {
-            node.waiting.push(Waiting::Parcel { at: self.now, from, link, parcel });
+            node.waiting.push(QueuedInput::Parcel { at: self.now, from, link, parcel });
             return;
         }
-        self.hear((from, to), link, &parcel, self.now);
+        self.receive((from, to), link, &parcel, self.now);
     }
 
     /// Sends ICMP port unreachable for a unicast frame to a running host without a daemon.
-    fn refuse_unheard(&mut self, from: usize, to: usize, link: usize) {
+    fn send_port_unreachable(&mut self, from: usize, to: usize, link: usize) {
         let there = self.nodes[to].refuses_from.is_some_and(|at| at <= self.now);
-        let lan = self.plan.refuses && self.links[link].1 == Medium::Lan;
+        let lan = self.plan.refuses && self.links[link].1 == SimLinkKind::Lan;
         let back = self.wire(to, from, link).cut == 0
             && self.nodes[to].pulled[link] == 0
             && self.nodes[from].pulled[link] == 0;
@@ -292,26 +300,26 @@ impl World {
     }
 
     /// Decodes a frame that reached the host at the time `at`, and passes it to the core.
-    pub(crate) fn hear(&mut self, (from, to): (usize, usize), link: usize, parcel: &Parcel, at: u64) {
+    pub(crate) fn receive(&mut self, (from, to): (usize, usize), link: usize, parcel: &InFlightFrame, at: u64) {
         let keys = self.keys_of(to);
         match self.links[link].1 {
-            Medium::Lan => match self.reader.read(parcel, &keys, self.nodes[to].wrong_key > 0) {
+            SimLinkKind::Lan => match self.reader.read(parcel, &keys, self.nodes[to].wrong_key > 0) {
                 Ok(message) => {
                     self.nodes[to].places.learn(from, &message.from);
-                    self.hear_message(to, link, message, at);
+                    self.receive_message(to, link, message, at);
                 }
                 Err(Some(why)) => self.refuse((from, to), link, parcel.bytes(), why),
                 Err(None) => {}
             },
-            Medium::Serial { .. } => {
+            SimLinkKind::Serial { .. } => {
                 let node = &mut self.nodes[to];
                 if let Some(said) = parcel.said(node.wrong_key > 0).filter(|_| node.streams[link].is_idle()) {
-                    return self.hear_message(to, link, said.clone(), at);
+                    return self.receive_message(to, link, said.clone(), at);
                 }
                 node.streams[link].push(parcel.bytes());
                 while let Some(found) = self.nodes[to].streams[link].next(&keys) {
                     match found.and_then(message::decode) {
-                        Ok(read) => self.hear_message(to, link, read.into_inner().0, at),
+                        Ok(read) => self.receive_message(to, link, read.into_inner().0, at),
                         Err(reject) => {
                             if let Some(why) = reject.refusal() {
                                 self.refuse((from, to), link, parcel.bytes(), why);
@@ -323,14 +331,14 @@ impl World {
         }
     }
 
-    fn hear_message(&mut self, to: usize, link: usize, message: Message, at: u64) {
+    fn receive_message(&mut self, to: usize, link: usize, message: Message, at: u64) {
         let from = self.nodes.iter().position(|n| n.name == message.from);
         if let Some(from) = from.filter(|from| *from != to && !self.rehearses) {
             let own = self.nodes[to].own_time(self.now);
             self.oracle.heard(to, from, &message, (at, self.now), own);
-            self.judge_hearing(to, from, link, &message, at);
+            self.check_received(to, from, link, &message, at);
         }
         let name: LinkName = self.links[link].0.clone();
-        self.input(to, Input::Heard { link: name, message });
+        self.input(to, Input::Received { link: name, message });
     }
 }

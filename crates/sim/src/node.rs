@@ -1,19 +1,22 @@
 //! The state of one simulated node: its disk, its clock, and both daemon processes.
 
-use crate::agents::Resource;
-use crate::brain::Brain;
-use crate::clock::Clock;
-use crate::outside::View;
-use crate::parcel::Parcel;
-use crate::refused::Places;
+use crate::agents::SimResource;
+use crate::brain::NodeLogic;
+use crate::clock::DriftingClock;
+use crate::outside::NodeEnvironment;
+use crate::parcel::InFlightFrame;
+use crate::refused::KnownSources;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::right::Records;
-use systole_core::{Agreed, Generation, GroupId, Input, Lead, Message, Moment, NodeName, Pause, Sequence, Settings};
+use systole_core::right::GrantRecords;
+use systole_core::{
+    ClusterSettings, Generation, GroupId, Input, LeaderState, MaintenanceRecord, Message, Moment, NodeName,
+    QuorumRecord, Sequence,
+};
 use systole_wire::TextStream;
 
 /// The persistent state, which survives a power failure.
 #[derive(Debug, Clone, Default)]
-pub struct Disk {
+pub struct SimDisk {
     /// The byte that is repeated to form the node's UUID.
     pub identity: u8,
     /// The last persisted generation.
@@ -21,16 +24,16 @@ pub struct Disk {
     /// The newest number and the failed stops of each peer.
     pub peers: BTreeMap<NodeName, (Generation, Sequence, BTreeSet<GroupId>)>,
     /// The maintenance record, and the wall-clock second at which it was written.
-    pub pause: Option<(Pause, u64)>,
+    pub pause: Option<(MaintenanceRecord, u64)>,
     /// The persisted quorum rule.
-    pub agreed: Option<Agreed>,
+    pub agreed: Option<QuorumRecord>,
     /// The persisted write grants.
-    pub rights: Records,
+    pub rights: GrantRecords,
 }
 
 /// The faults of a disk, as counts of active faults.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct DiskManners {
+pub(crate) struct DiskFaultCounts {
     pub(crate) full: u32,
     pub(crate) unreadable: u32,
     pub(crate) hangs: u32,
@@ -42,44 +45,44 @@ pub(crate) struct DiskManners {
 
 /// An input that waits for a stalled heart process.
 #[derive(Debug, Clone)]
-pub(crate) enum Waiting {
+pub(crate) enum QueuedInput {
     Input(Input),
     /// A frame, with the time at which it reached the host.
     Parcel {
         at: u64,
         from: usize,
         link: usize,
-        parcel: Parcel,
+        parcel: InFlightFrame,
     },
 }
 
 /// A node of the simulated cluster.
 #[derive(Debug, Clone)]
-pub struct Node {
+pub struct SimNode {
     /// The name in ha.cf.
     pub name: NodeName,
     /// The configuration in use.
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     /// A changed configuration, which takes effect at the next start.
-    pub files: Option<Settings>,
+    pub files: Option<ClusterSettings>,
     /// The heart process. `None` while the node is off or the process is dead.
-    pub core: Option<Brain>,
+    pub core: Option<NodeLogic>,
     /// The node runs Heartbeat, and the oracle does not check it.
-    pub old: bool,
+    pub legacy: bool,
     /// The state directory.
-    pub disk: Disk,
+    pub disk: SimDisk,
     /// A backup of the disk, taken at the first start.
-    pub backup: Disk,
+    pub backup: SimDisk,
     /// The error of the wall clock, in seconds.
     pub wall_error_s: i64,
     /// The monotonic clock.
-    pub clock: Clock,
+    pub clock: DriftingClock,
     /// The actual state of each group.
-    pub resources: Vec<Resource>,
+    pub resources: Vec<SimResource>,
     /// Counts the starts and ends of the heart process. Events scheduled under an earlier value are dropped.
-    pub(crate) life: u64,
+    pub(crate) incarnation: u64,
     pub(crate) hands_up: bool,
-    pub(crate) hands_life: u64,
+    pub(crate) hands_incarnation: u64,
     /// The previous hands process is stopping services until then, and the next one waits for it.
     pub(crate) releasing_until: Option<u64>,
     /// The messages to send once everything is released, and the time until which they are useful.
@@ -97,29 +100,29 @@ pub struct Node {
     /// The end of the last freeze that the node did not notice.
     pub(crate) thawed_at: Option<u64>,
     /// The number of disk writes in progress.
-    pub(crate) keeping: u32,
+    pub(crate) pending_writes: u32,
     /// A new generation is waiting for the next hands process to persist it.
     pub(crate) unkept: bool,
-    pub(crate) disk_manners: DiskManners,
+    pub(crate) disk_faults: DiskFaultCounts,
     /// The number of active faults that give it a key which no other node has.
     pub(crate) wrong_key: u32,
     /// When the addresses were last renewed.
-    pub(crate) kept_at: u64,
+    pub(crate) renewed_at: u64,
     /// When the node was last in maintenance, and the latest end of maintenance that it knew of.
     pub(crate) maintained: Option<(u64, u64)>,
-    pub(crate) waiting: Vec<Waiting>,
+    pub(crate) waiting: Vec<QueuedInput>,
     /// The serial receive buffer of each link.
     pub(crate) streams: Vec<TextStream>,
     /// The senders from which this incarnation has accepted frames.
-    pub(crate) places: Places,
+    pub(crate) places: KnownSources,
     /// For each link, the number of active faults that unplug it.
     pub(crate) pulled: Vec<u32>,
     /// The last moment at which all links were unplugged.
-    pub(crate) uncabled_at: Option<u64>,
+    pub(crate) unplugged_at: Option<u64>,
     /// The node's power, switch ports and probes.
-    pub(crate) view: View,
+    pub(crate) view: NodeEnvironment,
     /// For each group, the last result of the leader check that was reported to the core.
-    pub(crate) led: Vec<Option<Lead>>,
+    pub(crate) led: Vec<Option<LeaderState>>,
     /// The last moment at which the heart process was not running.
     pub(crate) away_at: Option<u64>,
     /// The total stall time of this incarnation.
@@ -127,7 +130,7 @@ pub struct Node {
     pub(crate) booted_at: u64,
 }
 
-impl Node {
+impl SimNode {
     /// Is the heart process alive and not stalled?
     pub fn runs(&self) -> bool {
         self.core.is_some() && self.paused_until.is_none()
@@ -135,12 +138,12 @@ impl Node {
 
     /// Returns the generation that the core currently uses.
     pub(crate) fn generation_in_force(&self) -> Option<u64> {
-        self.core.as_ref().and_then(Brain::generation).map(|generation| generation.0)
+        self.core.as_ref().and_then(NodeLogic::generation).map(|generation| generation.0)
     }
 
     /// Returns the groups whose addresses the daemon renews.
-    pub(crate) fn renewed(&mut self) -> impl Iterator<Item = (GroupId, &mut Resource)> {
-        let entitled = self.core.as_ref().map(Brain::entitled).unwrap_or_default();
+    pub(crate) fn renewed(&mut self) -> impl Iterator<Item = (GroupId, &mut SimResource)> {
+        let entitled = self.core.as_ref().map(NodeLogic::entitled).unwrap_or_default();
         let all = self.settings.groups.iter().map(|group| group.id).zip(&mut self.resources);
         all.filter(move |(group, _)| entitled.contains(group))
     }

@@ -7,12 +7,13 @@
 mod numbers;
 mod resources;
 
-use numbers::Numbers;
-use resources::Books;
+use numbers::ModelSequences;
+use resources::ModelResources;
 use std::collections::VecDeque;
 use std::time::Duration;
 use systole_core::{
-    Answer, Ask, Body, Event, Failback, Identity, Input, Message, Moment, NodeName, NodeState, Output, Settings,
+    ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Input, Message, MessageBody, Moment,
+    NodeIdentity, NodeName, NodeState, Output,
 };
 
 /// The interval at which Heartbeat checks its timers.
@@ -28,9 +29,9 @@ const MORE_FOR_RESTART: Duration = Duration::from_secs(30);
 
 /// A simulated Heartbeat node.
 #[derive(Debug, Clone)]
-pub struct OldPeer {
-    settings: Settings,
-    identity: Identity,
+pub struct HeartbeatModel {
+    settings: ClusterSettings,
+    identity: NodeIdentity,
     other: NodeName,
     now: Moment,
     born: Moment,
@@ -46,17 +47,17 @@ pub struct OldPeer {
     other_state: NodeState,
     /// When the node releases everything because of a split brain.
     gives_up_at: Option<Moment>,
-    farewell: Farewell,
+    farewell: ModelShutdown,
     /// Received messages, which are processed only when the next heartbeat is due.
     inbox: VecDeque<Message>,
-    numbers: Numbers,
-    books: Books,
+    numbers: ModelSequences,
+    books: ModelResources,
     out: VecDeque<Output>,
 }
 
 /// The progress of a shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Farewell {
+enum ModelShutdown {
     None,
     /// The scripts are stopping all resources.
     Releasing,
@@ -67,13 +68,13 @@ enum Farewell {
     Ended,
 }
 
-impl OldPeer {
+impl HeartbeatModel {
     /// Starts the node. The settings must name exactly one peer.
-    pub fn new(settings: Settings, identity: Identity, now: Moment) -> OldPeer {
+    pub fn new(settings: ClusterSettings, identity: NodeIdentity, now: Moment) -> HeartbeatModel {
         let other = settings.nodes.iter().find(|n| **n != settings.me).unwrap_or(&settings.me).clone();
         let timeout = settings.timing.deadtime();
-        let mut old = OldPeer {
-            books: Books::new(&settings),
+        let mut old = HeartbeatModel {
+            books: ModelResources::new(&settings),
             settings,
             identity,
             other,
@@ -88,14 +89,14 @@ impl OldPeer {
             dead: false,
             other_state: NodeState::Init,
             gives_up_at: None,
-            farewell: Farewell::None,
+            farewell: ModelShutdown::None,
             inbox: VecDeque::new(),
-            numbers: Numbers::default(),
+            numbers: ModelSequences::default(),
             out: VecDeque::new(),
         };
-        old.say_status();
+        old.send_status();
         old.state = NodeState::Up;
-        old.say_status();
+        old.send_status();
         old
     }
 
@@ -103,19 +104,19 @@ impl OldPeer {
     pub fn handle(&mut self, now: Moment, input: Input) {
         self.now = now;
         match input {
-            Input::Heard { message, .. } if message.from == self.other => {
+            Input::Received { message, .. } if message.from == self.other => {
                 // A gap longer than the timeout means that the peer is dead, even if a local stall caused the gap.
                 self.detect();
                 self.inbox.push_back(message);
             }
             Input::JobDone { id, .. } => self.books.done(id),
-            Input::Asked { id, ask } => {
-                let answer = self.asked(&ask);
+            Input::Requested { id, ask } => {
+                let answer = self.handle_command(&ask);
                 self.out.push_back(Output::Answer { id, answer });
             }
             _ => {}
         }
-        if self.farewell != Farewell::Ended {
+        if self.farewell != ModelShutdown::Ended {
             self.turn();
         }
     }
@@ -126,7 +127,7 @@ impl OldPeer {
     }
 
     /// Returns the delay of the automatic restart that follows a split brain.
-    pub fn starts_anew_after(&self) -> Option<Duration> {
+    pub fn restart_delay(&self) -> Option<Duration> {
         self.gives_up_at.map(|_| self.settings.timing.deadtime() + SECOND)
     }
 
@@ -136,21 +137,21 @@ impl OldPeer {
             while let Some(message) = self.inbox.pop_front() {
                 self.receive(message);
             }
-            self.ask_again();
-            self.say_status();
+            self.request_retransmissions();
+            self.send_status();
             self.next_beat = self.now + self.settings.timing.keepalive();
         }
         if self.now >= self.next_poll {
             self.next_poll = self.now + POLL;
         }
         self.join();
-        if self.farewell == Farewell::None {
-            self.settle();
+        if self.farewell == ModelShutdown::None {
+            self.check_timers();
             if self.gives_up_at.is_some_and(|at| self.now >= at) {
                 self.give_up();
             }
         }
-        self.go_on();
+        self.continue_after_scripts();
         self.leave();
     }
 
@@ -163,8 +164,8 @@ impl OldPeer {
         self.dead = true;
         self.numbers.forget_missing();
         let silent_ms = u64::try_from(silent.as_millis()).unwrap_or(u64::MAX);
-        self.out.push_back(Output::Tell(Event::PeerDead { node: self.other.clone(), silent_ms }));
-        if self.farewell == Farewell::None && self.state == NodeState::Active {
+        self.out.push_back(Output::Report(Event::PeerDead { node: self.other.clone(), silent_ms }));
+        if self.farewell == ModelShutdown::None && self.state == NodeState::Active {
             self.survive();
         }
     }
@@ -185,13 +186,13 @@ impl OldPeer {
         if self.asks_nodes.is_none_or(|at| self.now >= at) {
             self.asks_nodes = Some(self.now + SECOND);
             let to = Some(self.other.clone());
-            self.say(to, Body::ReqNodes);
+            self.send(to, MessageBody::ReqNodes);
         }
     }
 
     fn become_active(&mut self) {
         self.state = NodeState::Active;
-        self.say_status();
+        self.send_status();
         self.start();
         if self.dead {
             self.survive();
@@ -199,100 +200,102 @@ impl OldPeer {
     }
 
     fn receive(&mut self, message: Message) {
-        let status = matches!(message.body, Body::Status { .. });
+        let status = matches!(message.body, MessageBody::Status { .. });
         let back = self.dead && status && self.numbers.goes_on(&message);
         if !self.numbers.accept(&message, &mut self.out) {
             return;
         }
         if status && std::mem::take(&mut self.dead) && back {
-            self.out.push_back(Output::Tell(Event::PeerReturned { node: self.other.clone() }));
+            self.out.push_back(Output::Report(Event::PeerReturned { node: self.other.clone() }));
             self.gives_up_at.get_or_insert(self.now + BEFORE_GIVING_UP);
         }
         self.heard_at = Some(self.now);
         if let Some(number) = self.numbers.acknowledges(&message) {
             let to = Some(self.other.clone());
-            self.say(to, Body::Ack { sequence: number });
+            self.send(to, MessageBody::Ack { sequence: number });
         }
         if message.to.as_ref().is_some_and(|to| *to != self.settings.me) {
             return;
         }
         match message.body {
-            Body::Status { state, deadtime_ms, .. } => {
+            MessageBody::Status { state, deadtime_ms, .. } => {
                 self.other_state = state;
                 self.timeout = deadtime_ms.map_or(self.settings.timing.deadtime(), Duration::from_millis);
             }
-            Body::ReqNodes => {
+            MessageBody::ReqNodes => {
                 let (to, nodes) = (Some(self.other.clone()), self.settings.nodes.clone());
-                self.say(to, Body::RepNodes { nodes, deleted: Vec::new() });
+                self.send(to, MessageBody::RepNodes { nodes, deleted: Vec::new() });
             }
-            Body::RepNodes { .. } if self.state == NodeState::Up => self.become_active(),
-            body if self.state == NodeState::Active && self.farewell == Farewell::None => self.agree(&body),
+            MessageBody::RepNodes { .. } if self.state == NodeState::Up => self.become_active(),
+            body if self.state == NodeState::Active && self.farewell == ModelShutdown::None => {
+                self.handle_resource_message(&body)
+            }
             _ => {}
         }
     }
 
-    fn asked(&mut self, ask: &Ask) -> Answer {
+    fn handle_command(&mut self, ask: &ClusterRequest) -> ClusterResponse {
         match ask {
-            Ask::Shutdown => {
+            ClusterRequest::Shutdown => {
                 self.give_up();
-                Answer::Done { said: "shutting down".into() }
+                ClusterResponse::Done { said: "shutting down".into() }
             }
-            Ask::Standby { which } => {
-                self.give(resources::Bits::of(*which));
-                Answer::Done { said: "requested, without waiting for the result".into() }
+            ClusterRequest::Standby { which } => {
+                self.give(resources::OwnershipBits::of(*which));
+                ClusterResponse::Done { said: "requested, without waiting for the result".into() }
             }
-            Ask::Takeover { which } => {
-                self.say(None, Body::Takeover { hold: resources::Bits::of(*which).hold() });
-                Answer::Done { said: "requested, without waiting for the result".into() }
+            ClusterRequest::Takeover { which } => {
+                self.send(None, MessageBody::Takeover { hold: resources::OwnershipBits::of(*which).hold() });
+                ClusterResponse::Done { said: "requested, without waiting for the result".into() }
             }
-            _ => Answer::Refused { why: "Heartbeat does not support this command".into() },
+            _ => ClusterResponse::Refused { why: "Heartbeat does not support this command".into() },
         }
     }
 
     /// Releases everything and shuts down, on request or after a split brain.
     fn give_up(&mut self) {
-        if self.farewell != Farewell::None {
+        if self.farewell != ModelShutdown::None {
             return;
         }
-        self.farewell = Farewell::Releasing;
-        self.say_status();
+        self.farewell = ModelShutdown::Releasing;
+        self.send_status();
         self.release_all();
     }
 
     fn leave(&mut self) {
         match self.farewell {
-            Farewell::Releasing if self.books.is_quiet() => {
-                self.say(None, Body::ShutDone);
-                self.farewell = Farewell::Said { ends_at: self.now + 2 * SECOND };
+            ModelShutdown::Releasing if self.books.is_quiet() => {
+                self.send(None, MessageBody::ShutDone);
+                self.farewell = ModelShutdown::Said { ends_at: self.now + 2 * SECOND };
             }
-            Farewell::Said { ends_at } if self.now >= ends_at => {
-                self.say_status();
-                self.farewell = Farewell::Ended;
-                self.out.push_back(Output::Tell(Event::ShutdownDone));
+            ModelShutdown::Said { ends_at } if self.now >= ends_at => {
+                self.send_status();
+                self.farewell = ModelShutdown::Ended;
+                self.out.push_back(Output::Report(Event::ShutdownDone));
                 self.out.push_back(Output::Exit);
             }
             _ => {}
         }
     }
 
-    fn say_status(&mut self) {
+    fn send_status(&mut self) {
         let mut timeout = self.settings.timing.deadtime();
         if self.now.since(self.born) < MORE_UNTIL {
             timeout += MORE;
         }
-        if self.farewell != Farewell::None && self.gives_up_at.is_some() {
+        if self.farewell != ModelShutdown::None && self.gives_up_at.is_some() {
             timeout += MORE_FOR_RESTART;
         }
-        let body = Body::Status {
+        let body = MessageBody::Status {
             state: self.state,
             deadtime_ms: u64::try_from(timeout.as_millis()).ok(),
             flow_control: true,
             beat: None,
         };
-        self.say(None, body);
+        self.send(None, body);
     }
 
-    fn say(&mut self, to: Option<NodeName>, body: Body) {
+    fn send(&mut self, to: Option<NodeName>, body: MessageBody) {
         let message = Message {
             from: self.settings.me.clone(),
             uuid: Some(self.identity.uuid),
@@ -303,16 +306,16 @@ impl OldPeer {
             body,
         };
         self.numbers.keep(&message);
-        self.out.push_back(Output::Say(message));
+        self.out.push_back(Output::Send(message));
     }
 
-    fn ask_again(&mut self) {
+    fn request_retransmissions(&mut self) {
         if self.dead {
             return;
         }
         for number in self.numbers.missing() {
             let to = Some(self.other.clone());
-            self.say(to, Body::Rexmit { first: number, last: number });
+            self.send(to, MessageBody::Rexmit { first: number, last: number });
         }
     }
 

@@ -29,13 +29,15 @@ mod watch;
 mod words;
 mod work;
 
-use doubled::Doubled;
-pub(crate) use doubled::Holder;
-pub use invariant::{Invariant, Violation};
-use numbers::Numbers;
+pub(crate) use doubled::ActualHolder;
+use doubled::ObservedSplitBrain;
+pub use invariant::{Invariant, InvariantViolation};
+use numbers::SequenceMap;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use systole_core::{Assertion, Beat, Body, ClaimState, Generation, GroupId, Message, NodeName, Sequence, Timing};
+use systole_core::{
+    Assertion, Beat, ClaimState, Generation, GroupId, Message, MessageBody, NodeName, Sequence, Timing,
+};
 
 /// A frame that was sent longer ago than this is a replay.
 const FRESH_NS: u64 = 3_000_000_000;
@@ -44,11 +46,11 @@ const MISSED_MAX: u64 = 250;
 /// A frame this far ahead of the newest one may be forged, and is not trusted until the current sequence falls silent.
 const FAR: u64 = 500;
 
-type Number = (Generation, Sequence);
+type MessageNumber = (Generation, Sequence);
 
 /// The newest fresh frame of one node that was delivered to another.
 #[derive(Debug, Clone, Default)]
-struct Heard {
+struct LastReceived {
     number: (Generation, Sequence),
     at: u64,
     /// The receiver's own running time.
@@ -60,8 +62,8 @@ struct Heard {
 
 /// The newest heartbeat of one node that ever reached another, including replays.
 #[derive(Debug, Clone, Default)]
-struct Latest {
-    number: Number,
+struct LatestBeat {
+    number: MessageNumber,
     /// The groups that this heartbeat reports as blocked by a failed stop.
     blocked: BTreeSet<GroupId>,
     /// The heartbeat that arrived last, to recognise its duplicates from other links.
@@ -70,13 +72,13 @@ struct Latest {
 
 /// Observes a whole simulation, and records the first violated invariant.
 #[derive(Debug, Clone)]
-pub struct Oracle {
+pub struct InvariantOracle {
     timing: Timing,
-    heard: Vec<Vec<Option<Heard>>>,
+    heard: Vec<Vec<Option<LastReceived>>>,
     /// When each node sent each message.
-    said: Vec<Numbers<u64>>,
+    said: Vec<SequenceMap<u64>>,
     newest: Vec<(Generation, Sequence)>,
-    doubled: Vec<Option<Doubled>>,
+    doubled: Vec<Option<ObservedSplitBrain>>,
     /// The nodes whose disk or wall clock was damaged. They may reuse lower numbers until a peer corrects them.
     forgetful: Vec<bool>,
     /// When each node was damaged. A message sent in that very moment still belongs to the old incarnation.
@@ -85,7 +87,7 @@ pub struct Oracle {
     /// The receiver need not trust the sender until it has passed that number.
     doubted: Vec<Vec<(Generation, Sequence)>>,
     /// The newest heartbeat, by receiver and sender.
-    latest: Vec<Vec<Latest>>,
+    latest: Vec<Vec<LatestBeat>>,
     /// When a switch port was last blocked or unblocked.
     pub(crate) ports_at: Option<u64>,
     /// When each node last received a forged or replayed frame.
@@ -93,11 +95,11 @@ pub struct Oracle {
     /// When a clone of each node last sent a heartbeat.
     pub(crate) cloned_at: Vec<Option<u64>>,
     /// The groups that an operator has moved.
-    pub(crate) placed: BTreeMap<usize, placed::Placed>,
+    pub(crate) placed: BTreeMap<usize, placed::ManualPlacement>,
     /// The groups that were handed over to their active node, and whether by a switchover.
     pub(crate) given: BTreeMap<usize, bool>,
-    pub(crate) words: Vec<words::Words>,
-    pub(crate) watches: Vec<watch::Watch>,
+    pub(crate) words: Vec<words::ClaimHistory>,
+    pub(crate) watches: Vec<watch::NodeObservations>,
     /// The number of status requests that the oracle has made.
     statuses: u64,
     answered: u64,
@@ -105,15 +107,15 @@ pub struct Oracle {
     compared: u32,
     /// The cluster has a replica or a fence device.
     data: bool,
-    found: Option<Violation>,
+    found: Option<InvariantViolation>,
 }
 
-impl Oracle {
-    pub(crate) fn new(nodes: usize, groups: usize, timing: Timing) -> Oracle {
-        Oracle {
+impl InvariantOracle {
+    pub(crate) fn new(nodes: usize, groups: usize, timing: Timing) -> InvariantOracle {
+        InvariantOracle {
             timing,
             heard: vec![vec![None; nodes]; nodes],
-            said: vec![Numbers::default(); nodes],
+            said: vec![SequenceMap::default(); nodes],
             newest: vec![(Generation(0), Sequence(0)); nodes],
             doubled: vec![None; groups],
             forgetful: vec![false; nodes],
@@ -125,8 +127,8 @@ impl Oracle {
             cloned_at: vec![None; nodes],
             placed: BTreeMap::new(),
             given: BTreeMap::new(),
-            words: vec![words::Words::default(); nodes],
-            watches: vec![watch::Watch::default(); nodes],
+            words: vec![words::ClaimHistory::default(); nodes],
+            watches: vec![watch::NodeObservations::default(); nodes],
             statuses: 0,
             answered: 0,
             compared: 0,
@@ -135,12 +137,12 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn of(self, plan: &crate::Plan) -> Oracle {
-        Oracle { data: plan.guards_data(), ..self }
+    pub(crate) fn of(self, plan: &crate::ClusterPlan) -> InvariantOracle {
+        InvariantOracle { data: plan.guards_data(), ..self }
     }
 
     /// The first broken rule, if there is one.
-    pub(crate) fn verdict(&self) -> Result<(), Violation> {
+    pub(crate) fn verdict(&self) -> Result<(), InvariantViolation> {
         self.found.clone().map_or(Ok(()), Err)
     }
 
@@ -150,9 +152,9 @@ impl Oracle {
     }
 
     /// Notes a broken rule; only the first one counts.
-    pub(crate) fn break_rule(&mut self, invariant: Invariant, at: u64, what: String) {
+    pub(crate) fn violate(&mut self, invariant: Invariant, at: u64, what: String) {
         if !(self.data && invariant.ignores_data()) {
-            self.found.get_or_insert(Violation { invariant, at, what });
+            self.found.get_or_insert(InvariantViolation { invariant, at, what });
         }
     }
 
@@ -172,15 +174,15 @@ impl Oracle {
             Assertion::S12 => Invariant::S12,
         };
         // `cargo xtask mutants` recognises this prefix in the simulator's output.
-        self.break_rule(invariant, now, format!("the guard of {node}: {what}"));
+        self.violate(invariant, now, format!("the guard of {node}: {what}"));
     }
 
     pub(crate) fn cannot_be_sent(&mut self, now: u64, node: &NodeName, why: &str) {
-        self.break_rule(Invariant::L8, now, format!("{node} sends a message that cannot be encoded: {why}"));
+        self.violate(Invariant::L8, now, format!("{node} sends a message that cannot be encoded: {why}"));
     }
 
-    pub(crate) fn never_silent(&mut self, now: u64, node: &NodeName) {
-        self.break_rule(
+    pub(crate) fn endless_loop(&mut self, now: u64, node: &NodeName) {
+        self.violate(
             Invariant::L8,
             now,
             format!("{node} is in an endless loop: it produces outputs while no time passes"),
@@ -206,7 +208,7 @@ impl Oracle {
     pub(crate) fn booted(&mut self, node: usize, generation: u64, now: u64, name: &NodeName) {
         if self.newest[node].0.0 >= generation && !self.forgetful[node] {
             let what = format!("{name} begins generation {generation} after {}", self.newest[node].0.0);
-            self.break_rule(Invariant::S11, now, what);
+            self.violate(Invariant::S11, now, what);
         }
         for (other, heard) in self.heard[node].iter_mut().enumerate() {
             // The node may have persisted this number, and then rejects lower ones that are still in flight.
@@ -214,8 +216,8 @@ impl Oracle {
             self.doubted[node][other] = self.doubted[node][other].max(number);
         }
         self.latest[node].fill_with(Default::default);
-        self.words[node] = words::Words::default();
-        self.watches[node] = watch::Watch::default();
+        self.words[node] = words::ClaimHistory::default();
+        self.watches[node] = watch::NodeObservations::default();
     }
 
     /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.
@@ -229,10 +231,10 @@ impl Oracle {
             self.said[node].overwrite((generation, sequence), now);
             return;
         }
-        let is_newest = newest == Some(sequence) && matches!(message.body, Body::Status { .. });
+        let is_newest = newest == Some(sequence) && matches!(message.body, MessageBody::Status { .. });
         if generation < before.0 || is_newest && (generation, sequence) <= before {
             let what = format!("{} sends {generation:?} {sequence:?} after {before:?}", message.from);
-            self.break_rule(Invariant::S11, now, what);
+            self.violate(Invariant::S11, now, what);
         }
         self.newest[node] = before.max((generation, sequence));
         self.said[node].note((generation, sequence), now);
@@ -240,13 +242,13 @@ impl Oracle {
 
     /// Does `node` acknowledge the current incarnation of `other`? It does not trust a new one at once, especially
     /// while an older one is being replayed.
-    fn goes_by(&self, node: usize, other: usize) -> bool {
+    fn trusts_incarnation(&self, node: usize, other: usize) -> bool {
         let named = self.watches[node].named.get(&other).map(|(life, _)| *life);
         self.heard[node][other].as_ref().is_some_and(|heard| Some(heard.number.0) == named)
     }
 
     /// Is it certain that the node never sent this number? Numbers older than the history may have been sent.
-    fn never_said(&self, node: usize, number: (Generation, Sequence)) -> bool {
+    fn never_sent(&self, node: usize, number: (Generation, Sequence)) -> bool {
         let said = &self.said[node];
         said.get(number).is_none() && said.first().is_none_or(|first| first < number)
     }
@@ -265,10 +267,10 @@ impl Oracle {
     pub(crate) fn heard(&mut self, to: usize, from: usize, message: &Message, (arrived, now): (u64, u64), own: u64) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let number = (generation, sequence);
-        if let Body::Status { beat: Some(beat), .. } = &message.body
+        if let MessageBody::Status { beat: Some(beat), .. } = &message.body
             && !self.latest[to][from].beat.as_ref().is_some_and(|last| Arc::ptr_eq(last, beat))
         {
-            self.words[to].heard_ever(from, beat);
+            self.words[to].note_any_beat(from, beat);
             self.note_latest(to, from, number, beat);
         }
         if self.forgetful[from] {
@@ -285,12 +287,12 @@ impl Oracle {
         // Use the arrival time: a frame that waited for a stalled process is not a replay.
         let fresh = self.is_fresh(from, number, arrived);
         match &message.body {
-            Body::Status { beat: Some(beat), .. } if fresh => {
+            MessageBody::Status { beat: Some(beat), .. } if fresh => {
                 self.words[to].heard(from, number, beat);
-                self.watches[to].finds(beat, now);
+                self.watches[to].note_held_groups(beat, now);
             }
             _ if !fresh => {
-                self.words[to].heard_of_before(from, number);
+                self.words[to].note_replayed(from, number);
                 self.watches[to].opens(from, message);
             }
             _ => {}
@@ -302,20 +304,20 @@ impl Oracle {
         let life = known.as_ref().map_or(before, |known| known.number.0);
         // A shutdown message after too large a gap counts only once a heartbeat has arrived.
         let missed = known.as_ref().map_or(0, |known| sequence.0.saturating_sub(known.number.1.0));
-        let alone = message.body == Body::ShutDone && (life != generation || missed > MISSED_MAX);
-        if !fresh || !self.watches[to].is_news(from, number, alone) {
+        let alone = message.body == MessageBody::ShutDone && (life != generation || missed > MISSED_MAX);
+        if !fresh || !self.watches[to].accept_if_newest(from, number, alone) {
             return;
         }
         let claims = match &message.body {
-            Body::Status { beat: Some(beat), .. } => beat.claims.iter().map(|c| (c.group, c.state)).collect(),
-            Body::ShutDone => Vec::new(),
+            MessageBody::Status { beat: Some(beat), .. } => beat.claims.iter().map(|c| (c.group, c.state)).collect(),
+            MessageBody::ShutDone => Vec::new(),
             _ => return,
         };
         // A number far ahead is treated like a new incarnation, which is not trusted at once.
-        let near = |known: &Heard| sequence.0.saturating_sub(known.number.1.0) <= FAR;
+        let near = |known: &LastReceived| sequence.0.saturating_sub(known.number.1.0) <= FAR;
         let same = known.as_ref().filter(|known| known.number.0 == generation && near(known));
         let life_own = same.map_or(own, |known| known.life_own);
-        *known = Some(Heard { number, at: now, own, claims, life_own });
+        *known = Some(LastReceived { number, at: now, own, claims, life_own });
     }
 }
 

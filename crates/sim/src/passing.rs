@@ -1,40 +1,40 @@
 //! The event loop: advances time from one event to the next, and runs the oracle after each.
 
-use crate::acting::fence::Shot;
-use crate::asking::Round;
+use crate::acting::fence::SimFenceRequest;
+use crate::asking::ArpRound;
 use crate::clock::{MS, SECOND};
-use crate::network::{Medium, Weather};
-use crate::node::Waiting;
-use crate::oracle::{Holder, Violation};
+use crate::network::{NetworkConditions, SimLinkKind};
+use crate::node::QueuedInput;
+use crate::oracle::{ActualHolder, InvariantViolation};
 use crate::run::nanos;
-use crate::world::{Happening, World};
-use systole_core::{Condition, Input, JobKind, Pulse};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{GroupCondition, HostCheckResult, Input, JobKind};
 
 /// A wake-up that is later than this counts as a stall, as in the daemon.
 const STALL_NS: u64 = 100 * MS;
 /// This many events without any time passing are an endless loop.
 const AT_ONCE_MAX: u32 = 20_000;
 
-impl World {
+impl SimWorld {
     /// Lets `span` nanoseconds pass.
     ///
     /// # Errors
     /// An invariant was violated. The simulation stops at that moment.
-    pub fn run(&mut self, span: u64) -> Result<(), Violation> {
+    pub fn run(&mut self, span: u64) -> Result<(), InvariantViolation> {
         let end = self.now + span;
         let mut at_once = 0;
         self.quiet = false;
-        self.stir_pulses();
+        self.resume_host_probes();
         while let Some(next) = self.next_moment().filter(|at| *at <= end) {
             at_once = if next > self.now { 0 } else { at_once + 1 };
             if at_once > AT_ONCE_MAX {
-                self.oracle.never_silent(self.now, &self.nodes[0].name);
+                self.oracle.endless_loop(self.now, &self.nodes[0].name);
                 return self.oracle.verdict();
             }
             self.count_time(next - self.now);
             self.now = next;
-            self.happen();
-            if self.quiet { self.oracle.verdict() } else { self.look() }?;
+            self.process_due_event();
+            if self.quiet { self.oracle.verdict() } else { self.check_invariants() }?;
         }
         self.count_time(end - self.now);
         self.now = end;
@@ -47,7 +47,7 @@ impl World {
         let mut at_once = 0;
         self.idle.note_change(self.now);
         self.quiet = false;
-        self.stir_pulses();
+        self.resume_host_probes();
         while let Some(next) = self.next_moment().filter(|at| *at <= end && at_once <= AT_ONCE_MAX) {
             if self.idle.enabled && self.idle.next_try < next {
                 self.now = self.now.max(self.idle.next_try);
@@ -56,10 +56,10 @@ impl World {
             }
             at_once = if next > self.now { 0 } else { at_once + 1 };
             self.now = next;
-            self.happen();
+            self.process_due_event();
             if !std::mem::replace(&mut self.quiet, true) {
-                self.stir_pulses();
-                self.note_standing();
+                self.resume_host_probes();
+                self.log_placement();
             }
         }
         self.now = end;
@@ -69,13 +69,13 @@ impl World {
     ///
     /// # Errors
     /// An invariant was violated.
-    pub(crate) fn one_event(&mut self) -> Result<(), Violation> {
+    pub(crate) fn one_event(&mut self) -> Result<(), InvariantViolation> {
         if let Some(next) = self.next_moment() {
             self.count_time(next - self.now);
             self.now = next;
-            self.happen();
+            self.process_due_event();
         }
-        self.look()
+        self.check_invariants()
     }
 
     fn next_moment(&self) -> Option<u64> {
@@ -85,26 +85,26 @@ impl World {
     }
 
     /// Checks the invariants against the actual state.
-    pub(crate) fn look(&mut self) -> Result<(), Violation> {
-        self.stir_pulses();
-        self.note_standing();
+    pub(crate) fn check_invariants(&mut self) -> Result<(), InvariantViolation> {
+        self.resume_host_probes();
+        self.log_placement();
         if !self.judged {
             return Ok(());
         }
-        self.judge_cables();
-        self.judge_clients();
-        self.judge_led();
-        self.judge_rules();
+        self.check_carrier();
+        self.check_clients();
+        self.check_led();
+        self.check_rules();
         // The durations of split brains and unplugged cables are limited, so they need a check after every event.
         self.quiet = self.chronicle.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
-        self.judge_leaving();
+        self.check_leaving();
         for group in 0..self.plan.groups().len() {
-            self.see_standing(group);
-            self.judge_called_fine(group);
+            self.update_tally(group);
+            self.check_reported_health(group);
             if self.nodes.iter().any(|n| n.resources[group].holds) {
-                self.is_served(group);
+                self.note_served(group);
             } else {
-                self.judge_unserved(group);
+                self.check_unserved(group);
             }
             let mut holders = (0..self.nodes.len()).filter(|i| self.nodes[*i].resources[group].holds);
             if let (Some(first), Some(second)) = (holders.next(), holders.next()) {
@@ -114,7 +114,7 @@ impl World {
                     || self.impaired_since(second.node, first.node, self.now)
                     || self.hears_a_clone(first.node, second.node)
                     || self.hears_a_clone(second.node, first.node)
-                    || self.weather != Weather::default();
+                    || self.conditions != NetworkConditions::default();
                 self.oracle.doubled(group, &first, &second, apart, self.now);
             } else {
                 self.oracle.single(group);
@@ -129,18 +129,18 @@ impl World {
         self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= lately)
     }
 
-    fn holder(&self, index: usize, group: usize) -> Holder {
+    fn holder(&self, index: usize, group: usize) -> ActualHolder {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
         let stops = matches!(resource.job, Some((_, JobKind::Stop | JobKind::Yield)));
-        let stuck = resource.found == Condition::Partial && resource.job.is_none() || self.is_stuck(index, group);
-        Holder { node: index, excused: !node.runs() || !node.hands_up || stops || stuck }
+        let stuck = resource.found == GroupCondition::Partial && resource.job.is_none() || self.is_stuck(index, group);
+        ActualHolder { node: index, excused: !node.runs() || !node.hands_up || stops || stuck }
     }
 
-    fn happen(&mut self) {
+    fn process_due_event(&mut self) {
         if let Some(happening) = self.queue.due(self.now) {
-            self.carry(happening);
-            self.say_late();
+            self.dispatch(happening);
+            self.deliver_deferred_inputs();
             return;
         }
         for index in 0..self.nodes.len() {
@@ -150,71 +150,79 @@ impl World {
                 None if node.core.is_some() && node.wake <= self.now => self.input(index, Input::Tick),
                 _ => {}
             }
-            self.say_late();
+            self.deliver_deferred_inputs();
         }
     }
 
     /// Delivers the inputs that arose while a core was being polled.
-    fn say_late(&mut self) {
+    fn deliver_deferred_inputs(&mut self) {
         while let Some((index, hands_life, input)) = self.late.pop() {
-            if self.nodes[index].hands_life == hands_life {
+            if self.nodes[index].hands_incarnation == hands_life {
                 self.input(index, input);
             }
         }
     }
 
-    fn carry(&mut self, happening: Happening) {
-        self.quiet &=
-            matches!(happening, Happening::Arrive { .. } | Happening::Pulse { .. } | Happening::Witness { .. });
+    fn dispatch(&mut self, happening: ScheduledEvent) {
+        self.quiet &= matches!(
+            happening,
+            ScheduledEvent::Arrive { .. } | ScheduledEvent::HostProbe { .. } | ScheduledEvent::Witness { .. }
+        );
         if let Some(until) = self.held_up(&happening) {
             return self.push(until, happening);
         }
         self.idle.note_happening(&happening, self.now);
         match happening {
-            Happening::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
-            Happening::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
-            Happening::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
-            Happening::Pulse { node, other } => self.take_pulse(node, other),
-            Happening::Witness { node, traffic } => self.run_errand(node, *traffic),
-            Happening::Asks(round) => self.go_on_asking(round),
-            Happening::Examined { node, hands_life, other, answered } if self.nodes[node].hands_life == hands_life => {
+            ScheduledEvent::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
+            ScheduledEvent::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
+            ScheduledEvent::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
+            ScheduledEvent::HostProbe { node, other } => self.step_host_probe(node, other),
+            ScheduledEvent::Witness { node, traffic } => self.deliver_witness_traffic(node, *traffic),
+            ScheduledEvent::ArpProbe(round) => self.continue_arp_round(round),
+            ScheduledEvent::Examined { node, hands_life, other, answered }
+                if self.nodes[node].hands_incarnation == hands_life =>
+            {
                 self.end_examination(node, other, answered);
             }
-            Happening::Looks { node, hands_life, id } => self.look_around(node, hands_life, id),
-            Happening::Released { node, hands_life } => self.released(node, hands_life),
-            Happening::Boot { node, life } if self.nodes[node].life == life => self.boot(node),
-            Happening::Ends { trouble, era } if self.era == era => self.trouble(trouble, false),
-            Happening::Leads { group, to, choice } => self.chosen(group, to, choice),
-            Happening::Page { node, hands_life } => self.ask_pages(node, hands_life),
-            Happening::Copies => self.tend_copies(),
-            Happening::Fence(shot) => self.end_shot(shot),
-            Happening::Turn { id } => self.turn(id),
-            Happening::Pings { node, life } => self.ping(node, life),
-            Happening::Kept { node, hands_life, kept } => self.kept(node, hands_life, kept),
-            Happening::Replayed { to } => self.replay(to, false),
-            Happening::Fails { node, group, job } => self.service_may_fail(node, group, job),
-            Happening::Seen { node, hands_life, group, down } => self.service_seen(node, hands_life, group, down),
-            Happening::SeenTo { node, hands_life, group, down } => self.judge_service(node, hands_life, group, down),
-            Happening::Expires { node, until } => self.expire(node, until),
-            Happening::Boot { .. } | Happening::Ends { .. } | Happening::Examined { .. } => {}
+            ScheduledEvent::NeighbourProbe { node, hands_life, id } => self.probe_neighbours(node, hands_life, id),
+            ScheduledEvent::Released { node, hands_life } => self.released(node, hands_life),
+            ScheduledEvent::Boot { node, life } if self.nodes[node].incarnation == life => self.boot(node),
+            ScheduledEvent::Ends { trouble, era } if self.era == era => self.set_fault(trouble, false),
+            ScheduledEvent::Leads { group, to, choice } => self.finish_election(group, to, choice),
+            ScheduledEvent::LeaderCheck { node, hands_life } => self.run_leader_checks(node, hands_life),
+            ScheduledEvent::Replication => self.replication_round(),
+            ScheduledEvent::Fence(shot) => self.finish_fence(shot),
+            ScheduledEvent::Turn { id } => self.next_fault_phase(id),
+            ScheduledEvent::Pings { node, life } => self.ping(node, life),
+            ScheduledEvent::WriteEnds { node, hands_life, kept } => self.finish_write(node, hands_life, kept),
+            ScheduledEvent::Replayed { to } => self.replay(to, false),
+            ScheduledEvent::Fails { node, group, job } => self.service_may_fail(node, group, job),
+            ScheduledEvent::FailureDetected { node, hands_life, group, down } => {
+                self.report_service_failure(node, hands_life, group, down)
+            }
+            ScheduledEvent::ReactionDeadline { node, hands_life, group, down } => {
+                self.check_service(node, hands_life, group, down)
+            }
+            ScheduledEvent::Expires { node, until } => self.expire(node, until),
+            ScheduledEvent::Boot { .. } | ScheduledEvent::Ends { .. } | ScheduledEvent::Examined { .. } => {}
         }
     }
 
     /// Returns when to retry an event of a frozen node's hands process. That is within a second, because a repair may
     /// end the freeze early.
-    pub(crate) fn held_up(&self, happening: &Happening) -> Option<u64> {
-        let (Happening::JobEnds { node, .. }
-        | Happening::HandsReady { node, .. }
-        | Happening::Asks(Round { node, .. })
-        | Happening::Examined { node, .. }
-        | Happening::Pulse { node, .. }
-        | Happening::Looks { node, .. }
-        | Happening::Page { node, .. }
-        | Happening::Fence(Shot { node, .. })
-        | Happening::Released { node, .. }
-        | Happening::Seen { node, .. }
-        | Happening::SeenTo { node, .. }
-        | Happening::Kept { node, .. }) = happening
+    pub(crate) fn held_up(&self, happening: &ScheduledEvent) -> Option<u64> {
+        let (ScheduledEvent::JobEnds { node, .. }
+        | ScheduledEvent::HandsReady { node, .. }
+        | ScheduledEvent::ArpProbe(ArpRound { node, .. })
+        | ScheduledEvent::Examined { node, .. }
+        | ScheduledEvent::HostProbe { node, .. }
+        | ScheduledEvent::NeighbourProbe { node, .. }
+        | ScheduledEvent::LeaderCheck { node, .. }
+        | ScheduledEvent::Fence(SimFenceRequest { node, .. })
+        | ScheduledEvent::Released { node, .. }
+        | ScheduledEvent::FailureDetected { node, .. }
+        | ScheduledEvent::ReactionDeadline { node, .. }
+        | ScheduledEvent::WriteEnds { node, .. }) = happening
         else {
             return None;
         };
@@ -250,20 +258,20 @@ impl World {
         // Frames that were forged during the stall are only read at this point.
         let forged = &mut self.oracle.forged_at[index];
         *forged = if forged.is_some_and(|at| at >= since) { Some(now) } else { *forged };
-        self.tell(|w| format!("{}: heart runs again", w.nodes[index].name));
+        self.trace(|w| format!("{}: heart runs again", w.nodes[index].name));
         if late > STALL_NS {
             self.input(index, Input::Stalled { for_ms: late.div_ceil(MS) });
         }
         if self.has_lapsed(index) {
-            self.input(index, Input::Lapsed);
+            self.input(index, Input::AddressesExpired);
         }
         for one in waiting {
             match one {
-                Waiting::Input(input) => self.input(index, input),
-                Waiting::Parcel { at, from, link, parcel } if from != index => {
-                    self.hear((from, index), link, &parcel, at)
+                QueuedInput::Input(input) => self.input(index, input),
+                QueuedInput::Parcel { at, from, link, parcel } if from != index => {
+                    self.receive((from, index), link, &parcel, at)
                 }
-                Waiting::Parcel { .. } => {}
+                QueuedInput::Parcel { .. } => {}
             }
         }
         self.input(index, Input::Tick);
@@ -278,22 +286,22 @@ impl World {
             return true;
         }
         // Noise can corrupt many consecutive heartbeats on a serial link.
-        let noisy = self.weather.noise > 0 || self.weather_at >= since;
-        let works = |world: &mut World, link: usize| {
-            let passes = world.passes(from, to, link) && !(noisy && world.links[link].1 != Medium::Lan);
+        let noisy = self.conditions.noise > 0 || self.conditions_changed_at >= since;
+        let works = |world: &mut SimWorld, link: usize| {
+            let passes = world.passes(from, to, link) && !(noisy && world.links[link].1 != SimLinkKind::Lan);
             passes && world.shares_key(from, to) && world.wire(from, to, link).cut_at.is_none_or(|at| at < since)
         };
         let working = (0..self.links.len()).filter(|link| works(self, *link)).count();
         // The last working link may lose a few beats in a row, even at a low rate of loss.
-        working == 0 || working == 1 && (self.weather.lost() > 0 || self.weather_at >= since)
+        working == 0 || working == 1 && (self.conditions.lost() > 0 || self.conditions_changed_at >= since)
     }
 
     /// Did the node lack carrier on all links at some moment in the last deadtime? A serial link reports no carrier.
     fn is_isolated(&self, index: usize) -> bool {
         let node = &self.nodes[index];
         let lately = self.now.saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
-        let shown = self.links.iter().all(|(_, medium)| *medium == Medium::Lan);
-        node.pulled.iter().all(|causes| *causes > 0) || shown && node.uncabled_at.is_some_and(|at| at >= lately)
+        let shown = self.links.iter().all(|(_, medium)| *medium == SimLinkKind::Lan);
+        node.pulled.iter().all(|causes| *causes > 0) || shown && node.unplugged_at.is_some_and(|at| at >= lately)
     }
 
     /// Has the node run for less than deadtime? It can then know a silent peer only from replays.
@@ -304,8 +312,8 @@ impl World {
     }
 
     /// Checks that a node may start a group.
-    pub(crate) fn judge_start(&mut self, index: usize, group: usize) {
-        if self.nodes[index].old {
+    pub(crate) fn check_start(&mut self, index: usize, group: usize) {
+        if self.nodes[index].legacy {
             return;
         }
         let own = self.nodes[index].own_time(self.now);
@@ -314,7 +322,7 @@ impl World {
         // Restoring parts that were removed by hand is no takeover.
         let had_it = self.nodes[index].resources[group].holds || self.nodes[index].resources[group].taken_away;
         if !had_it {
-            self.judge_led_start(index, group);
+            self.check_led_start(index, group);
         }
         for other in others {
             if self.is_vouched_for(index, other, group) {
@@ -327,8 +335,8 @@ impl World {
             // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
             // cut.
             let heard_own = self.oracle.last_heard_own(index, other);
-            let none = |pulse| matches!(pulse, Pulse::None { .. });
-            let in_vain = self.oracle.watches[index].pulses_since(other, heard_own).any(none)
+            let none = |pulse| matches!(pulse, HostCheckResult::None { .. });
+            let in_vain = self.oracle.watches[index].host_probes_since(other, heard_own).any(none)
                 && self.impaired_since(index, other, since);
             let explained = !isolated && !young && (in_vain || self.impaired_since(other, index, since));
             // A node cannot know that it was frozen until it receives a message sent after the freeze.
@@ -341,9 +349,9 @@ impl World {
             let least = self.least_silence(index, other);
             self.oracle.started(index, other, id, had_it, explained, (own, least), self.now, &names);
             if !had_it {
-                self.judge_vote(index, other, group);
-                self.judge_left(index, other, group);
-                self.judge_wire(index, other, group);
+                self.check_vote(index, other, group);
+                self.check_left(index, other, group);
+                self.check_arp_probe(index, other, group);
             }
         }
     }

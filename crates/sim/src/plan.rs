@@ -2,16 +2,17 @@
 
 mod files;
 
-use crate::network::Medium;
-use crate::random::Random;
+use crate::network::SimLinkKind;
+use crate::random::SeededRandom;
 use std::time::Duration;
-use systole_core::level::Limit;
-use systole_core::right::CopySettings;
+use systole_core::level::LevelLimit;
+use systole_core::right::ReplicaSettings;
 use systole_core::{
-    Failback, GroupId, GroupSettings, LinkName, NodeName, Probing, Retries, Settings, Third, ThirdVoice, Timing,
+    ArpProbeMode, ClusterSettings, Failback, GroupId, GroupSettings, LinkName, NodeName, QuorumSettings, RetryLimit,
+    ThirdVoter, Timing,
 };
 
-pub use files::Refused;
+pub use files::InvalidPlanFiles;
 
 /// Keepalive, warntime, deadtime and initdead in milliseconds.
 const TIMINGS: [[u64; 4]; 4] =
@@ -19,11 +20,11 @@ const TIMINGS: [[u64; 4]; 4] =
 
 /// A cluster's configuration and the properties of its hardware and network.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct ClusterPlan {
     /// The settings of each node.
-    pub settings: Vec<Settings>,
+    pub settings: Vec<ClusterSettings>,
     /// The links, which all nodes share.
-    pub links: Vec<(LinkName, Medium)>,
+    pub links: Vec<(LinkName, SimLinkKind)>,
     /// Service addresses expire unless the daemon renews them.
     pub expire: bool,
     /// All network links are unicast, so a host without a daemon rejects heartbeats with ICMP.
@@ -45,9 +46,9 @@ pub struct Plan {
     /// Every start of a service takes this long, instead of a short random time.
     pub start_ms: Option<u64>,
     /// A fence device loses power together with its node.
-    pub dark_boards: bool,
+    pub fences_share_power: bool,
     /// The limit of the protection level if no rehearsed fault lowers it. It depends on resources, which are not simulated.
-    pub ceiling: Limit,
+    pub ceiling: LevelLimit,
     /// Rate error of each clock, in parts per billion.
     pub clock_errors: Vec<i64>,
     /// The longest gap between heartbeats in the past week, which the hands process reports at each start. `None` if
@@ -55,16 +56,16 @@ pub struct Plan {
     pub worst_gap_ms: Option<u64>,
 }
 
-impl Plan {
+impl ClusterPlan {
     /// Describes a cluster whose nodes all have the same configuration.
-    pub fn alike(
+    pub fn uniform(
         names: &[NodeName],
-        links: Vec<(LinkName, Medium)>,
+        links: Vec<(LinkName, SimLinkKind)>,
         timing: Timing,
         failback: Failback,
         groups: &[GroupSettings],
-    ) -> Plan {
-        let settings = names.iter().map(|me| Settings {
+    ) -> ClusterPlan {
+        let settings = names.iter().map(|me| ClusterSettings {
             me: me.clone(),
             nodes: names.to_vec(),
             timing,
@@ -73,15 +74,15 @@ impl Plan {
             groups: groups.to_vec(),
             pings: vec![],
             outside: true,
-            pulse: true,
+            host_probe: true,
             continuity: true,
             deadping: timing.deadtime(),
-            third: (names.len() == 3).then_some(Third { voice: ThirdVoice::Node, digest: 7, extended: true }),
+            third: (names.len() == 3).then_some(QuorumSettings { voter: ThirdVoter::Node, digest: 7, extended: true }),
             fenced: Vec::new(),
             digest: 7,
             former: None,
         });
-        Plan {
+        ClusterPlan {
             settings: settings.collect(),
             links,
             expire: true,
@@ -94,15 +95,15 @@ impl Plan {
             icmp_limit: None,
             arp_suppression: false,
             start_ms: None,
-            dark_boards: false,
-            ceiling: Limit::NoWitness,
+            fences_share_power: false,
+            ceiling: LevelLimit::NoWitness,
             clock_errors: vec![0; names.len()],
             worst_gap_ms: None,
         }
     }
 
     /// Generates a random cluster.
-    pub fn drawn(random: &mut Random) -> Plan {
+    pub fn random(random: &mut SeededRandom) -> ClusterPlan {
         let count = match random.below(10) {
             0..6 => 2,
             6..8 => 3,
@@ -111,23 +112,23 @@ impl Plan {
         };
         let names: Vec<NodeName> =
             ["ada", "bob", "cyd", "dan", "eve"].iter().take(count).filter_map(|n| NodeName::new(n).ok()).collect();
-        let mut links = vec![(LinkName("eth0".into()), Medium::Lan)];
+        let mut links = vec![(LinkName("eth0".into()), SimLinkKind::Lan)];
         match random.below(10) {
             0..6 if count == 2 => {
                 let baud = if random.chance(500) { 19_200 } else { 115_200 };
-                links.push((LinkName("/dev/ttyS0".into()), Medium::Serial { baud }));
+                links.push((LinkName("/dev/ttyS0".into()), SimLinkKind::Serial { baud }));
             }
             9 => {}
-            _ => links.push((LinkName("eth1".into()), Medium::Lan)),
+            _ => links.push((LinkName("eth1".into()), SimLinkKind::Lan)),
         }
         let timing = TIMINGS[random.index(TIMINGS.len())];
         // The fastest heartbeats would saturate a serial link.
-        let serial = links.iter().any(|(_, medium)| *medium != Medium::Lan);
+        let serial = links.iter().any(|(_, medium)| *medium != SimLinkKind::Lan);
         let timing = if serial && timing[0] == 200 { TIMINGS[2] } else { timing };
         let clocks = random.chance(300);
         let failback = if random.chance(600) { Failback::On } else { Failback::Off };
         let groups = 1 + random.index(3);
-        let mut plan = Plan::alike(&names, links, timing_of(timing), failback, &groups_of(&names, groups));
+        let mut plan = ClusterPlan::uniform(&names, links, timing_of(timing), failback, &groups_of(&names, groups));
         plan.clock_errors = (0..count)
             .map(|_| if clocks { random.below(20_000_000) as i64 - 10_000_000 } else { random.below(100_000) as i64 })
             .collect();
@@ -140,7 +141,8 @@ impl Plan {
             plan.settings.iter_mut().filter_map(|s| s.groups.first_mut()).for_each(|group| group.warm = true);
         }
         // Switch some safeguards off, to show that the others hold without them.
-        let probe = [Probing::Off, Probing::Warn, Probing::On, Probing::On, Probing::On][(chance / 6 % 5) as usize];
+        let probe = [ArpProbeMode::Off, ArpProbeMode::Warn, ArpProbeMode::On, ArpProbeMode::On, ArpProbeMode::On]
+            [(chance / 6 % 5) as usize];
         plan.settings.iter_mut().flat_map(|s| &mut s.groups).for_each(|group| group.probe = probe);
         plan.expire = !(chance / 30).is_multiple_of(4);
         plan.refuses = (chance / 120).is_multiple_of(2);
@@ -148,7 +150,7 @@ impl Plan {
         (plan.null_modem, plan.direct) = ((chance / 240) % 4 < 3, (chance / 960).is_multiple_of(2));
         plan.neighbours = (chance / 1920) % 4 < 3;
         plan.icmp = !chance.is_multiple_of(7);
-        plan.settings.iter_mut().for_each(|settings| settings.pulse = chance % 11 > 1);
+        plan.settings.iter_mut().for_each(|settings| settings.host_probe = chance % 11 > 1);
         plan.bound = (chance / 7680) % 4 == 3;
         // Sometimes one node has missed a configuration change.
         if random.chance(80)
@@ -166,54 +168,54 @@ impl Plan {
     }
 
     /// Returns the third quorum member, if there is one.
-    pub fn third(&self) -> Option<&ThirdVoice> {
-        self.settings.first()?.third.as_ref().map(|third| &third.voice)
+    pub fn third(&self) -> Option<&ThirdVoter> {
+        self.settings.first()?.third.as_ref().map(|third| &third.voter)
     }
 
     /// The period at which the witness store is checked, if its failure can go unnoticed for much longer than deadtime.
     pub(crate) fn slow_check_period(&self) -> Option<Duration> {
-        let ThirdVoice::Folder { look_every, .. } = self.third()? else { return None };
+        let ThirdVoter::Store { look_every, .. } = self.third()? else { return None };
         Some(*look_every).filter(|period| *period > self.timing().deadtime() + Duration::from_secs(2))
     }
 
     /// Adds a witness to the pair.
-    pub fn witnessed_by(mut self, voice: &ThirdVoice) -> Plan {
-        self.settings
-            .iter_mut()
-            .for_each(|settings| settings.third = Some(Third { voice: voice.clone(), digest: 7, extended: true }));
+    pub fn witnessed_by(mut self, voice: &ThirdVoter) -> ClusterPlan {
+        self.settings.iter_mut().for_each(|settings| {
+            settings.third = Some(QuorumSettings { voter: voice.clone(), digest: 7, extended: true })
+        });
         self
     }
 
-    pub(crate) fn give_copy(&mut self, group: usize, risk: bool) {
+    pub(crate) fn add_replica(&mut self, group: usize, risk: bool) {
         for group in self.settings.iter_mut().filter_map(|settings| settings.groups.get_mut(group)) {
-            (group.copy, group.once) = (Some(CopySettings { id: group.id, risk, reports: false }), true);
+            (group.replica, group.has_data) = (Some(ReplicaSettings { id: group.id, risk, reports: false }), true);
             (group.warm, group.follows) = (false, false);
         }
     }
 
     /// Gives the group a replica like that of PostgreSQL, whose script speaks protocol 2.
-    pub(crate) fn give_database(&mut self, group: usize) {
-        self.give_copy(group, false);
+    pub(crate) fn add_database(&mut self, group: usize) {
+        self.add_replica(group, false);
         for settings in &mut self.settings {
             let Some(group) = settings.groups.get_mut(group) else { continue };
-            group.copy.iter_mut().for_each(|copy| copy.reports = true);
-            group.once = settings.third.is_none();
+            group.replica.iter_mut().for_each(|copy| copy.reports = true);
+            group.has_data = settings.third.is_none();
         }
     }
 
-    pub(crate) fn give_fences(&mut self, dark_boards: bool) {
+    pub(crate) fn add_fences(&mut self, dark_boards: bool) {
         self.settings.iter_mut().for_each(|settings| settings.fenced.clone_from(&settings.nodes));
-        self.dark_boards = dark_boards;
+        self.fences_share_power = dark_boards;
     }
 
     /// Does the cluster have a replica or a fence device?
     pub(crate) fn guards_data(&self) -> bool {
         let fences = self.settings.iter().any(|settings| !settings.fenced.is_empty());
-        fences || self.groups().iter().any(|group| group.copy.is_some())
+        fences || self.groups().iter().any(|group| group.replica.is_some())
     }
 
     /// Is a silent node ever taken over?
-    pub(crate) fn judges_silence(&self) -> bool {
+    pub(crate) fn has_automatic_failover(&self) -> bool {
         self.count() == 2 || self.third().is_some()
     }
 
@@ -272,19 +274,19 @@ pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> 
         nodes.rotate_left(number % names.len());
         let key = format!("IPaddr2::192.0.2.{}/24/eth0", 36 + number);
         let id = GroupId::of_key(&key);
-        let (interfaces, retries) = (vec!["eth0".into()], Retries::default());
+        let (interfaces, retries) = (vec!["eth0".into()], RetryLimit::default());
         GroupSettings {
             id,
             key,
             label: None,
             nodes,
             interfaces,
-            probe: Probing::On,
+            probe: ArpProbeMode::On,
             retries,
-            once: false,
+            has_data: false,
             warm: false,
             follows: false,
-            copy: None,
+            replica: None,
         }
     };
     (0..count).map(group).collect()

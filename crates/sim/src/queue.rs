@@ -5,7 +5,7 @@ use std::collections::BinaryHeap;
 
 /// A priority queue whose heap holds only small keys, so that the events themselves are never moved.
 #[derive(Debug, Clone)]
-pub(crate) struct Queue<T> {
+pub(crate) struct EventQueue<T> {
     /// The time, the insertion count, and the index into `places`.
     order: BinaryHeap<Reverse<(u64, u64, usize)>>,
     places: Vec<Option<T>>,
@@ -13,9 +13,9 @@ pub(crate) struct Queue<T> {
     count: u64,
 }
 
-impl<T> Queue<T> {
-    pub(crate) fn new() -> Queue<T> {
-        Queue { order: BinaryHeap::new(), places: Vec::new(), free: Vec::new(), count: 0 }
+impl<T> EventQueue<T> {
+    pub(crate) fn new() -> EventQueue<T> {
+        EventQueue { order: BinaryHeap::new(), places: Vec::new(), free: Vec::new(), count: 0 }
     }
 
     pub(crate) fn push(&mut self, at: u64, what: T) {
@@ -54,11 +54,11 @@ impl<T> Queue<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::Queue;
+    use super::EventQueue;
 
     #[test]
-    fn the_earliest_comes_first_and_of_one_time_the_first_that_was_put_there() {
-        let mut queue = Queue::new();
+    fn events_are_ordered_by_time_then_by_insertion() {
+        let mut queue = EventQueue::new();
         for (at, what) in [(5, "e"), (3, "a"), (4, "d"), (3, "b")] {
             queue.push(at, what);
         }

@@ -4,15 +4,15 @@ use crate::clock::MS;
 
 /// A splitmix64 generator. It is not cryptographically secure.
 #[derive(Debug, Clone)]
-pub struct Random {
+pub struct SeededRandom {
     state: u64,
     steady: bool,
 }
 
-impl Random {
+impl SeededRandom {
     /// Creates a generator. Even adjacent seeds give unrelated sequences.
-    pub fn new(seed: u64) -> Random {
-        Random { state: seed ^ 0x5359_5354_4f4c_4531, steady: false }
+    pub fn new(seed: u64) -> SeededRandom {
+        SeededRandom { state: seed ^ 0x5359_5354_4f4c_4531, steady: false }
     }
 
     /// Makes `span` return the middle of its range, rounded down to whole tenths of a second if it is longer than one.

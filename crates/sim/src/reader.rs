@@ -1,34 +1,34 @@
 //! Decodes datagrams with the real decoder, and caches the results. Serial frames cannot be cached, because they depend
 //! on the preceding bytes.
 
-use crate::parcel::Parcel;
+use crate::parcel::InFlightFrame;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::{Message, Refusal};
-use systole_wire::{Keys, decode_datagram, message};
+use systole_core::{Message, RejectReason};
+use systole_wire::{KeyRing, decode_datagram, message};
 
 /// The size of the cache, which exceeds the number of datagrams in flight.
 const KNOWN_MAX: usize = 16;
 
 /// A decoded message, or the reason for its rejection if that concerns the sender.
-pub(crate) type Read = Result<Message, Option<Refusal>>;
+pub(crate) type DecodedDatagram = Result<Message, Option<RejectReason>>;
 
 /// The results for recent datagrams. Each one reaches several nodes on several links, and its result depends only on
 /// its bytes and the keys.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reader {
-    known: VecDeque<(Arc<[u8]>, bool, Read)>,
+pub(crate) struct DecodeCache {
+    known: VecDeque<(Arc<[u8]>, bool, DecodedDatagram)>,
 }
 
-impl Reader {
+impl DecodeCache {
     /// Decodes a datagram. `wrong` tells which of the two sets of keys `keys` is.
-    pub(crate) fn read(&mut self, parcel: &Parcel, keys: &Keys, wrong: bool) -> Read {
+    pub(crate) fn read(&mut self, parcel: &InFlightFrame, keys: &KeyRing, wrong: bool) -> DecodedDatagram {
         if let Some(said) = parcel.said(wrong) {
             return Ok(said.clone());
         }
         let bytes = parcel.bytes();
         // The cache keeps each buffer alive, so an equal pointer means the same datagram.
-        let same = |(known, by, _): &&(Arc<[u8]>, bool, Read)| *by == wrong && Arc::ptr_eq(known, bytes);
+        let same = |(known, by, _): &&(Arc<[u8]>, bool, DecodedDatagram)| *by == wrong && Arc::ptr_eq(known, bytes);
         if let Some((_, _, said)) = self.known.iter().find(same) {
             return said.clone();
         }

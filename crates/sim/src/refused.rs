@@ -2,25 +2,25 @@
 //! known for that peer. Each simulated node is one source.
 
 use crate::clock::MS;
-use crate::network::Medium;
-use crate::world::World;
+use crate::network::SimLinkKind;
+use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::{Input, NodeName, Refusal};
-use systole_wire::bears_name;
+use systole_core::{Input, NodeName, RejectReason};
+use systole_wire::claims_sender;
 
 /// At most one rejected frame of each peer is reported in this interval, or in a keepalive if that is shorter.
 const PAUSE_NS: u64 = 100 * MS;
 
 /// One heart process's knowledge of where frames come from.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Places {
+pub(crate) struct KnownSources {
     /// The sources from which a frame of each peer was accepted.
     believed: BTreeSet<(usize, NodeName)>,
     /// When a rejected frame was last reported, by peer and by whether its source was known.
     passed: BTreeMap<(NodeName, bool), u64>,
 }
 
-impl Places {
+impl KnownSources {
     pub(crate) fn learn(&mut self, from: usize, name: &NodeName) {
         if !self.believed.iter().any(|(place, known)| *place == from && known == name) {
             self.believed.insert((from, name.clone()));
@@ -28,17 +28,17 @@ impl Places {
     }
 }
 
-impl World {
+impl SimWorld {
     /// Reports a rejected frame to the core, subject to the rate limit.
-    pub(crate) fn refuse(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8], why: Refusal) {
+    pub(crate) fn refuse(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8], why: RejectReason) {
         let (nodes, pause) = (&self.nodes, PAUSE_NS.min(self.keepalive_ns()));
         let me = &nodes[to].name;
         let others = || nodes.iter().map(|node| &node.name).filter(|name| *name != me);
         let (node, placed) = match self.links[link].1 {
-            Medium::Serial { .. } if nodes.len() == 2 => (others().next(), true),
-            Medium::Serial { .. } => (None, false),
-            Medium::Lan => {
-                let named = others().find(|name| bears_name(bytes, name));
+            SimLinkKind::Serial { .. } if nodes.len() == 2 => (others().next(), true),
+            SimLinkKind::Serial { .. } => (None, false),
+            SimLinkKind::Lan => {
+                let named = others().find(|name| claims_sender(bytes, name));
                 let known = |name: &NodeName| nodes[to].places.believed.contains(&(from, name.clone()));
                 (named, named.is_some_and(known))
             }

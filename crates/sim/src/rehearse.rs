@@ -9,44 +9,44 @@ mod situation;
 mod telling;
 mod trial;
 
-use crate::chronicle::Chronicle;
+use crate::chronicle::RunLog;
 use crate::clock::{MS, SECOND};
-use crate::plan::Plan;
+use crate::plan::ClusterPlan;
 use crate::run::nanos;
-use crate::scenario::Line;
+use crate::scenario::StoryLine;
 use crate::scenario::telling::lines as telling_lines;
-use crate::script::{Act, Step};
-use crate::world::World;
+use crate::script::{SimAction, TimedAction};
+use crate::world::SimWorld;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use thiserror::Error;
 
-pub use catalogue::{Incident, Kind};
-pub use level::{Level, Proposal, proposal};
-pub use pairs::{Pair, Summary};
-pub use telling::{sentence, span};
-pub use trial::{Course, Row, Stands};
+pub use catalogue::{IncidentKind, RehearsedIncident};
+pub use level::{LevelProposal, RehearsedLevel, proposal};
+pub use pairs::{FaultPair, PairSummary};
+pub use telling::{describe_outcome, span};
+pub use trial::{GroupLocation, GroupOutcome, IncidentResult};
 
 /// The longest time for which two nodes may hold a group during a handover. Anything longer is a split brain.
-pub const TWO_MASTERS_MS: u64 = 500;
+pub const SPLIT_BRAIN_MS: u64 = 500;
 
 /// A healthy, idle simulated cluster, from which every run of a rehearsal starts.
 #[derive(Debug)]
-pub struct Stage {
-    world: World,
+pub struct RehearsalCluster {
+    world: SimWorld,
     /// The nodes that run at least one group.
     pub owners: Vec<usize>,
-    cast: kinds::Cast,
+    cast: kinds::GroupRepresentatives,
 }
 
 /// One run of a situation.
 #[derive(Debug)]
-pub struct Timeline {
+pub struct RehearsalTimeline {
     /// Seconds since the first action, the source, and the event. The source is a node, `*` for an action, or `=` for
     /// the actual state.
     pub lines: Vec<(f64, String, String)>,
     /// The outcome of this very run for each group.
-    pub courses: Vec<Course>,
+    pub courses: Vec<GroupOutcome>,
 }
 
 /// The cluster fails to start a group even without any fault.
@@ -57,86 +57,95 @@ pub struct NeverServed {
     pub group: String,
 }
 
-impl Stage {
+impl RehearsalCluster {
     /// Starts all nodes and waits until the cluster is stable.
     ///
     /// # Errors
     /// A group is not running by then.
-    pub fn set(plan: Plan) -> Result<Stage, NeverServed> {
-        let (timing, cast) = (plan.timing(), kinds::Cast::whole(&plan));
-        let mut world = World::new(plan, 1, false);
+    pub fn start(plan: ClusterPlan) -> Result<RehearsalCluster, NeverServed> {
+        let (timing, cast) = (plan.timing(), kinds::GroupRepresentatives::whole(&plan));
+        let mut world = SimWorld::new(plan, 1, false);
         (world.judged, world.rehearses) = (false, true);
         (world.in_order, world.idle.enabled) = (true, true);
-        world.chronicle = Some(Chronicle::default());
-        (0..world.nodes.len()).for_each(|node| world.act(&Act::Boot { node }));
+        world.chronicle = Some(RunLog::default());
+        (0..world.nodes.len()).for_each(|node| world.act(&SimAction::Boot { node }));
         let settled = 4 * nanos(timing.deadtime()) + 20 * SECOND;
         world.pass(settled);
-        let stands: Vec<Stands> = (0..world.plan.groups().len()).map(|group| trial::stands(&world, group)).collect();
+        let stands: Vec<GroupLocation> =
+            (0..world.plan.groups().len()).map(|group| trial::location(&world, group)).collect();
         for (group, stands) in stands.iter().enumerate() {
-            if !matches!(stands, Stands::On(_)) {
+            if !matches!(stands, GroupLocation::On(_)) {
                 return Err(NeverServed { group: world.plan.groups()[group].label().to_owned() });
             }
         }
-        let owns = |node: &usize| stands.contains(&Stands::On(*node));
+        let owns = |node: &usize| stands.contains(&GroupLocation::On(*node));
         let owners = (0..world.nodes.len()).filter(owns).collect();
         world.recorded.clear();
-        Ok(Stage { world, owners, cast })
+        Ok(RehearsalCluster { world, owners, cast })
     }
 
     /// Returns the description of the cluster.
-    pub fn plan(&self) -> &Plan {
+    pub fn plan(&self) -> &ClusterPlan {
         &self.world.plan
     }
 
     /// Returns where a group runs in the healthy cluster.
-    pub fn owner(&self, group: usize) -> Stands {
-        trial::stands(&self.world, group)
+    pub fn owner(&self, group: usize) -> GroupLocation {
+        trial::location(&self.world, group)
     }
 
     /// Returns all faults and planned actions that apply to this cluster.
-    pub fn catalogue(&self) -> Vec<Incident> {
+    pub fn catalogue(&self) -> Vec<RehearsedIncident> {
         catalogue::catalogue(self.plan(), &self.owners)
     }
 
     /// Simulates each incident alone with several random seeds, on `jobs` threads. `progress` receives the number done
     /// and the total.
-    pub fn singles(&self, incidents: Vec<Incident>, jobs: usize, progress: impl Fn(usize, usize)) -> Vec<Row> {
+    pub fn singles(
+        &self,
+        incidents: Vec<RehearsedIncident>,
+        jobs: usize,
+        progress: impl Fn(usize, usize),
+    ) -> Vec<IncidentResult> {
         let courses =
-            spread(incidents.len(), jobs, |n| self.courses(&incidents[n].acts, incidents[n].lasts_ms), progress);
+            parallel_map(incidents.len(), jobs, |n| self.courses(&incidents[n].acts, incidents[n].lasts_ms), progress);
         let rows = incidents.into_iter().zip(courses);
-        rows.map(|(incident, runs)| Row { incident, runs }).collect()
+        rows.map(|(incident, runs)| IncidentResult { incident, runs }).collect()
     }
 
     /// Simulates a user-defined sequence of actions with several random seeds.
-    pub fn situation(&self, name: String, acts: Vec<Step>) -> Row {
+    pub fn situation(&self, name: String, acts: Vec<TimedAction>) -> IncidentResult {
         let runs = self.courses(&acts, None);
-        Row { incident: Incident { what: name.clone(), name, kind: Kind::Other, acts, lasts_ms: None }, runs }
+        IncidentResult {
+            incident: RehearsedIncident { what: name.clone(), name, kind: IncidentKind::Other, acts, lasts_ms: None },
+            runs,
+        }
     }
 
     /// Simulates a sequence of actions once, and records its events.
-    pub fn timeline(&self, acts: &[Step]) -> Timeline {
-        let trial::Watched { chronicle, end, courses } = trial::watch(&self.world, acts);
+    pub fn timeline(&self, acts: &[TimedAction]) -> RehearsalTimeline {
+        let trial::RecordedRun { chronicle, end, courses } = trial::watch(&self.world, acts);
         let begun = self.world.now;
-        let words = |step: &Step| catalogue::name(std::slice::from_ref(step), self.plan());
-        let story: Vec<Line> =
-            acts.iter().map(|step| Line { at_ms: begun / MS + step.at_ms, words: words(step) }).collect();
+        let words = |step: &TimedAction| catalogue::name(std::slice::from_ref(step), self.plan());
+        let story: Vec<StoryLine> =
+            acts.iter().map(|step| StoryLine { at_ms: begun / MS + step.at_ms, words: words(step) }).collect();
         let lines = telling_lines(self.plan(), &story, &chronicle, end);
         let since = |at: u64| at.saturating_sub(begun) as f64 / SECOND as f64;
-        Timeline { lines: lines.into_iter().map(|(at, who, what)| (since(at), who, what)).collect(), courses }
+        RehearsalTimeline { lines: lines.into_iter().map(|(at, who, what)| (since(at), who, what)).collect(), courses }
     }
 
-    fn play(&self, incident: &Incident, die: u64) -> Vec<Course> {
+    fn play(&self, incident: &RehearsedIncident, die: u64) -> Vec<GroupOutcome> {
         trial::play(&self.world, &incident.acts, incident.lasts_ms, die)
     }
 
-    fn courses(&self, acts: &[Step], lasts_ms: Option<u64>) -> Vec<Vec<Course>> {
+    fn courses(&self, acts: &[TimedAction], lasts_ms: Option<u64>) -> Vec<Vec<GroupOutcome>> {
         let acts = trial::limit_loss(acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_ALONE);
-        (1..=trial::DICE).map(|die| trial::play(&self.world, &acts, lasts_ms, die)).collect()
+        (1..=trial::RUNS_PER_INCIDENT).map(|die| trial::play(&self.world, &acts, lasts_ms, die)).collect()
     }
 }
 
 /// Runs `work` for each index below `count` on `jobs` threads, and returns the results in index order.
-fn spread<T: Send>(
+fn parallel_map<T: Send>(
     count: usize,
     jobs: usize,
     work: impl Fn(usize) -> T + Sync,

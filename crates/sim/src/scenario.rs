@@ -6,67 +6,67 @@ mod files;
 mod story;
 pub(crate) mod telling;
 
-use crate::chronicle::Chronicle;
-use crate::oracle::Violation;
-use crate::plan::Plan;
-use crate::run::live;
-use crate::script::Script;
-use crate::world::World;
+use crate::chronicle::RunLog;
+use crate::oracle::InvariantViolation;
+use crate::plan::ClusterPlan;
+use crate::run::apply_script;
+use crate::script::SimScript;
+use crate::world::SimWorld;
 use std::fs;
 use std::io;
 use std::path::Path;
 use thiserror::Error;
 
 pub use files::files;
-pub use story::{Already, Line, Story};
+pub use story::{PrestartedResource, ScenarioStory, StoryLine};
 
 /// A parsed scenario.
 #[derive(Debug, Clone)]
-pub struct Scenario {
+pub struct SimScenario {
     /// The cluster, with the story's settings applied.
-    pub plan: Plan,
+    pub plan: ClusterPlan,
     /// The contents of story.txt.
-    pub story: Story,
+    pub story: ScenarioStory,
 }
 
 /// The result of running a scenario.
 #[derive(Debug, Clone)]
-pub struct Played {
+pub struct ScenarioResult {
     /// The text to compare with `expected.txt`.
     pub told: String,
     /// The first violation, which ended the run.
-    pub violation: Option<Violation>,
+    pub violation: Option<InvariantViolation>,
     /// The structured log.
-    pub chronicle: Chronicle,
+    pub chronicle: RunLog,
     /// The world time at the end of the run, in nanoseconds.
     pub end: u64,
 }
 
 /// The reason why a scenario cannot be loaded.
 #[derive(Debug, Error)]
-pub enum Unplayable {
+pub enum ScenarioError {
     /// A file cannot be read.
     #[error("cannot read {file}: {why}")]
     Unreadable { file: String, why: io::Error },
     /// A configuration has errors.
     #[error("the configuration of {node} is invalid:\n{why}")]
-    Refused { node: String, why: crate::plan::Refused },
+    Refused { node: String, why: crate::plan::InvalidPlanFiles },
     /// A node's own configuration differs too much to be simulated.
     #[error("the configuration of {node} has other nodes, groups or links than the common one")]
     Unlike { node: String },
     /// story.txt has an invalid line.
     #[error("story.txt: {0}")]
-    Misread(#[from] crate::script::Misread),
+    Misread(#[from] crate::script::ScriptLineError),
 }
 
-impl Scenario {
+impl SimScenario {
     /// Reads `story.txt` and the configuration. A node whose files differ has its own: `ha.cf.NODE`, `haresources.NODE`.
     ///
     /// # Errors
     /// A file is missing or invalid.
-    pub fn read(dir: &Path) -> Result<Scenario, Unplayable> {
+    pub fn read(dir: &Path) -> Result<SimScenario, ScenarioError> {
         let (ha_cf, haresources) = files(dir)?;
-        let mut plan = Plan::from_files(&ha_cf, &haresources).map_err(|why| refused("all nodes", why))?;
+        let mut plan = ClusterPlan::from_files(&ha_cf, &haresources).map_err(|why| refused("all nodes", why))?;
         for index in 0..plan.count() {
             let name = plan.name(index).to_string();
             let own = |file: &str| {
@@ -79,49 +79,49 @@ impl Scenario {
             }
             let ha_cf = own_ha_cf.as_ref().unwrap_or(&ha_cf);
             let haresources = own_haresources.as_ref().unwrap_or(&haresources);
-            let other = Plan::from_files(ha_cf, haresources).map_err(|why| refused(&name, why))?;
-            adopt(&mut plan, index, &other).ok_or(Unplayable::Unlike { node: name })?;
+            let other = ClusterPlan::from_files(ha_cf, haresources).map_err(|why| refused(&name, why))?;
+            adopt(&mut plan, index, &other).ok_or(ScenarioError::Unlike { node: name })?;
         }
-        let story = Story::read(&text(dir, "story.txt")?, &mut plan)?;
-        Ok(Scenario { plan, story })
+        let story = ScenarioStory::read(&text(dir, "story.txt")?, &mut plan)?;
+        Ok(SimScenario { plan, story })
     }
 
     /// Runs the scenario. Agents take fixed times, and no service manager restarts a daemon.
-    pub fn play(&self) -> Played {
-        let mut world = World::new(self.plan.clone(), self.story.dice, false);
+    pub fn play(&self) -> ScenarioResult {
+        let mut world = SimWorld::new(self.plan.clone(), self.story.dice, false);
         world.random.steady();
         world.restarts = false;
-        world.chronicle = Some(Chronicle::default());
+        world.chronicle = Some(RunLog::default());
         for old in &self.story.old {
-            world.nodes[*old].old = true;
+            world.nodes[*old].legacy = true;
         }
         for already in &self.story.already {
             already.put(&mut world);
         }
         let acts = self.story.acts.clone();
-        let script = Script { dice: self.story.dice, plan: self.plan.clone(), acts, ending: self.story.ending };
-        let violation = live(&mut world, &script).err();
+        let script = SimScript { dice: self.story.dice, plan: self.plan.clone(), acts, ending: self.story.ending };
+        let violation = apply_script(&mut world, &script).err();
         let chronicle = world.chronicle.take().unwrap_or_default();
-        let told = telling::tell(self, &chronicle, world.now, violation.as_ref());
-        Played { told, violation, chronicle, end: world.now }
+        let told = telling::render(self, &chronicle, world.now, violation.as_ref());
+        ScenarioResult { told, violation, chronicle, end: world.now }
     }
 }
 
-fn refused(node: &str, why: crate::plan::Refused) -> Unplayable {
-    Unplayable::Refused { node: node.to_owned(), why }
+fn refused(node: &str, why: crate::plan::InvalidPlanFiles) -> ScenarioError {
+    ScenarioError::Refused { node: node.to_owned(), why }
 }
 
-fn text(dir: &Path, file: &str) -> Result<String, Unplayable> {
-    let unreadable = |why| Unplayable::Unreadable { file: file.to_owned(), why };
+fn text(dir: &Path, file: &str) -> Result<String, ScenarioError> {
+    let unreadable = |why| ScenarioError::Unreadable { file: file.to_owned(), why };
     fs::read_to_string(dir.join(file)).map_err(unreadable)
 }
 
 /// Gives one node its settings from `other`. Fails if the nodes, groups or links differ, since the world has one list
 /// of each.
-fn adopt(plan: &mut Plan, index: usize, other: &Plan) -> Option<()> {
+fn adopt(plan: &mut ClusterPlan, index: usize, other: &ClusterPlan) -> Option<()> {
     let settings = other.settings.get(index)?.clone();
     let ours = plan.settings.get_mut(index)?;
-    let ids = |s: &systole_core::Settings| s.groups.iter().map(|g| g.id).collect::<Vec<_>>();
+    let ids = |s: &systole_core::ClusterSettings| s.groups.iter().map(|g| g.id).collect::<Vec<_>>();
     if settings.nodes != ours.nodes || ids(&settings) != ids(ours) || settings.links != ours.links {
         return None;
     }

@@ -4,15 +4,15 @@
 mod situation;
 
 use crate::clock::SECOND;
-use crate::network::Fate;
-use crate::oracle::{Invariant, Violation};
-use crate::run::{nanos, served};
-use crate::script::Act;
-use crate::world::World;
+use crate::network::FrameFate;
+use crate::oracle::{Invariant, InvariantViolation};
+use crate::run::{check_served, nanos};
+use crate::script::SimAction;
+use crate::world::SimWorld;
 use std::fmt;
-use systole_core::Ask;
+use systole_core::ClusterRequest;
 
-pub use situation::Situation;
+pub use situation::ScopeSituation;
 
 /// The number of frames that are delivered or lost, in all combinations.
 pub const FRAMES: u32 = 12;
@@ -23,18 +23,18 @@ pub const EVENTS: u32 = 200;
 
 /// One variation of a situation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Case {
+pub enum ScopeCase {
     /// Bit n tells whether frame n is lost.
     Losses(u32),
     /// Each two bits select the fate of one frame.
     Turns(u32),
     /// `breakage` hits `node` after `event` events.
-    Breaks { event: u32, breakage: Breakage, node: usize },
+    Breaks { event: u32, breakage: ScopeFault, node: usize },
 }
 
 /// The fault that is injected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Breakage {
+pub enum ScopeFault {
     /// A short power failure.
     Power,
     /// The heart process is killed.
@@ -45,36 +45,36 @@ pub enum Breakage {
     Pause,
 }
 
-impl Breakage {
-    const ALL: [Breakage; 4] = [Breakage::Power, Breakage::Heart, Breakage::Hands, Breakage::Pause];
+impl ScopeFault {
+    const ALL: [ScopeFault; 4] = [ScopeFault::Power, ScopeFault::Heart, ScopeFault::Hands, ScopeFault::Pause];
 
-    fn act(self, node: usize) -> Act {
+    fn act(self, node: usize) -> SimAction {
         match self {
-            Breakage::Power => Act::PowerCut { node, back_ms: Some(2500) },
-            Breakage::Heart => Act::KillHeart { node },
-            Breakage::Hands => Act::KillHands { node },
-            Breakage::Pause => Act::Pause { node, ms: 3000 },
+            ScopeFault::Power => SimAction::PowerCut { node, back_ms: Some(2500) },
+            ScopeFault::Heart => SimAction::KillHeart { node },
+            ScopeFault::Hands => SimAction::KillHands { node },
+            ScopeFault::Pause => SimAction::Pause { node, ms: 3000 },
         }
     }
 }
 
-impl fmt::Display for Case {
+impl fmt::Display for ScopeCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Case::Losses(bits) => write!(f, "lost frames {bits:012b}, the first one to the right"),
-            Case::Turns(code) => write!(f, "fates of frames {:?}", fates_of_turns(*code)),
-            Case::Breaks { event, breakage, node } => write!(f, "{breakage:?} of node {node} after event {event}"),
+            ScopeCase::Losses(bits) => write!(f, "lost frames {bits:012b}, the first one to the right"),
+            ScopeCase::Turns(code) => write!(f, "fates of frames {:?}", fates_of_turns(*code)),
+            ScopeCase::Breaks { event, breakage, node } => write!(f, "{breakage:?} of node {node} after event {event}"),
         }
     }
 }
 
 /// A case that broke a rule.
 #[derive(Debug)]
-pub struct Broken {
+pub struct FailedCase {
     /// The variation that failed.
-    pub case: Case,
+    pub case: ScopeCase,
     /// The first violation.
-    pub violation: Violation,
+    pub violation: InvariantViolation,
 }
 
 /// Simulates every `stride`th case of a situation. Returns the number of cases, and the first that violates an
@@ -82,26 +82,26 @@ pub struct Broken {
 ///
 /// # Errors
 /// The situation violates an invariant without any variation.
-pub fn explore(situation: Situation, stride: usize) -> Result<(u64, Option<Broken>), Violation> {
+pub fn explore(situation: ScopeSituation, stride: usize) -> Result<(u64, Option<FailedCase>), InvariantViolation> {
     let world = situation.begin(false)?;
-    let losses = (0..1 << FRAMES).map(Case::Losses).step_by(stride);
-    let turns = (0..1 << (2 * TURNED_FRAMES)).map(Case::Turns).step_by(stride);
+    let losses = (0..1 << FRAMES).map(ScopeCase::Losses).step_by(stride);
+    let turns = (0..1 << (2 * TURNED_FRAMES)).map(ScopeCase::Turns).step_by(stride);
     let mut count = 0;
     for case in losses.chain(turns) {
         count += 1;
         if let Err(violation) = with_fates(situation, world.clone(), case) {
-            return Ok((count, Some(Broken { case, violation })));
+            return Ok((count, Some(FailedCase { case, violation })));
         }
     }
     let mut world = world;
-    situation.happen(&mut world);
+    situation.trigger(&mut world);
     for event in 0..EVENTS {
         if (event as usize).is_multiple_of(stride) {
             for (breakage, node) in breakages(world.nodes.len()) {
                 count += 1;
-                let case = Case::Breaks { event, breakage, node };
+                let case = ScopeCase::Breaks { event, breakage, node };
                 if let Err(violation) = broken(world.clone(), breakage, node) {
-                    return Ok((count, Some(Broken { case, violation })));
+                    return Ok((count, Some(FailedCase { case, violation })));
                 }
             }
         }
@@ -114,78 +114,78 @@ pub fn explore(situation: Situation, stride: usize) -> Result<(u64, Option<Broke
 ///
 /// # Errors
 /// The situation violates an invariant without any variation.
-pub fn tell(situation: Situation, case: Case) -> Result<Vec<String>, Violation> {
+pub fn trace(situation: ScopeSituation, case: ScopeCase) -> Result<Vec<String>, InvariantViolation> {
     let mut world = situation.begin(true)?;
-    let story = |mut world: World, done: Result<(), Violation>| {
+    let story = |mut world: SimWorld, done: Result<(), InvariantViolation>| {
         if let Err(violation) = done {
-            world.tell(|_| violation.to_string());
+            world.trace(|_| violation.to_string());
         }
-        world.story.take().into_iter().flatten().map(|line| line.text).collect::<Vec<_>>()
+        world.trace.take().into_iter().flatten().map(|line| line.text).collect::<Vec<_>>()
     };
-    world.tell(|_| format!("{situation:?}: {case}"));
-    if let Case::Breaks { event, breakage, node } = case {
-        situation.happen(&mut world);
+    world.trace(|_| format!("{situation:?}: {case}"));
+    if let ScopeCase::Breaks { event, breakage, node } = case {
+        situation.trigger(&mut world);
         for _ in 0..event {
             world.one_event()?;
         }
         world.act(&breakage.act(node));
     } else {
         world.fates = fates(case).into();
-        situation.happen(&mut world);
+        situation.trigger(&mut world);
     }
-    let done = settle(&mut world);
+    let done = run_to_end(&mut world);
     Ok(story(world, done))
 }
 
-fn breakages(nodes: usize) -> impl Iterator<Item = (Breakage, usize)> {
-    Breakage::ALL.into_iter().flat_map(move |breakage| (0..nodes).map(move |node| (breakage, node)))
+fn breakages(nodes: usize) -> impl Iterator<Item = (ScopeFault, usize)> {
+    ScopeFault::ALL.into_iter().flat_map(move |breakage| (0..nodes).map(move |node| (breakage, node)))
 }
 
-fn with_fates(situation: Situation, mut world: World, case: Case) -> Result<(), Violation> {
+fn with_fates(situation: ScopeSituation, mut world: SimWorld, case: ScopeCase) -> Result<(), InvariantViolation> {
     world.fates = fates(case).into();
-    situation.happen(&mut world);
-    settle(&mut world)
+    situation.trigger(&mut world);
+    run_to_end(&mut world)
 }
 
-fn broken(mut world: World, breakage: Breakage, node: usize) -> Result<(), Violation> {
+fn broken(mut world: SimWorld, breakage: ScopeFault, node: usize) -> Result<(), InvariantViolation> {
     world.act(&breakage.act(node));
-    settle(&mut world)
+    run_to_end(&mut world)
 }
 
-fn fates(case: Case) -> Vec<Fate> {
+fn fates(case: ScopeCase) -> Vec<FrameFate> {
     match case {
-        Case::Losses(bits) => {
-            (0..FRAMES).map(|n| if bits >> n & 1 == 1 { Fate::Lost } else { Fate::Arrives }).collect()
+        ScopeCase::Losses(bits) => {
+            (0..FRAMES).map(|n| if bits >> n & 1 == 1 { FrameFate::Lost } else { FrameFate::Arrives }).collect()
         }
-        Case::Turns(code) => fates_of_turns(code),
-        Case::Breaks { .. } => Vec::new(),
+        ScopeCase::Turns(code) => fates_of_turns(code),
+        ScopeCase::Breaks { .. } => Vec::new(),
     }
 }
 
-fn fates_of_turns(code: u32) -> Vec<Fate> {
-    const TURNS: [Fate; 4] = [Fate::Arrives, Fate::Lost, Fate::Late, Fate::Twice];
+fn fates_of_turns(code: u32) -> Vec<FrameFate> {
+    const TURNS: [FrameFate; 4] = [FrameFate::Arrives, FrameFate::Lost, FrameFate::Late, FrameFate::Twice];
     (0..TURNED_FRAMES).filter_map(|n| TURNS.get((code >> (2 * n) & 3) as usize).copied()).collect()
 }
 
 /// Continues without further faults, checking safety throughout, and then L2 and L8.
-fn settle(world: &mut World) -> Result<(), Violation> {
+fn run_to_end(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let timing = world.plan.timing();
     let dead = nanos(timing.deadtime());
     world.run(3 * dead)?;
-    world.mend();
+    world.repair_all();
     for node in 0..world.nodes.len() {
-        world.ask(node, Ask::Cleanup { group: None });
+        world.ask(node, ClusterRequest::Cleanup { group: None });
     }
     world.run(nanos(timing.initdead()) + 4 * dead + 5 * SECOND)?;
-    served(world, Invariant::L2)?;
+    check_served(world, Invariant::L2)?;
     let before = (world.starts, world.stops);
     world.run(2 * dead)?;
     if before != (world.starts, world.stops) {
         let what =
             format!("(starts, stops) rose from {before:?} to {:?} without any fault", (world.starts, world.stops));
-        world.oracle.break_rule(Invariant::L8, world.now, what);
+        world.oracle.violate(Invariant::L8, world.now, what);
     }
-    world.look()
+    world.check_invariants()
 }
 
 #[cfg(test)]

@@ -6,48 +6,48 @@ mod faults;
 mod text;
 mod trouble;
 
-use crate::fault::Fault;
-use crate::plan::Plan;
-use systole_core::Ask;
+use crate::fault::SimFaultKind;
+use crate::plan::ClusterPlan;
+use systole_core::ClusterRequest;
 
 pub use error::ScriptError;
-pub use text::{Misread, read, words};
-pub use trouble::{Ailment, FenceFault, Misdeed, Trouble};
+pub use text::{ScriptLineError, format_actions, read};
+pub use trouble::{LastingFault, SimAgentFault, SimFenceFault, SimWitnessFault};
 
 /// A cluster, a random seed, and actions in chronological order.
 #[derive(Debug, Clone)]
-pub struct Script {
+pub struct SimScript {
     /// The seed for packet loss, latencies and the durations of agents. It does not affect the actions.
     pub dice: u64,
     /// The cluster.
-    pub plan: Plan,
+    pub plan: ClusterPlan,
     /// The actions.
-    pub acts: Vec<Step>,
+    pub acts: Vec<TimedAction>,
     /// The checks after the last action.
-    pub ending: Ending,
+    pub ending: ScriptEnding,
 }
 
 /// An act and its time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub struct TimedAction {
     /// Milliseconds since the beginning.
     pub at_ms: u64,
     /// The action.
-    pub act: Act,
+    pub act: SimAction,
 }
 
 /// How a run ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum ScriptEnding {
     /// `ms` milliseconds after the last act.
     After { ms: u64 },
     /// All faults are repaired. The cluster must then run every group, stay stable, and survive the loss of one node.
-    Mended,
+    Repaired,
 }
 
 /// An action on the cluster. Nodes, links and groups are indexes into the plan.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Act {
+pub enum SimAction {
     /// Starts the daemon, unless it is running.
     Boot { node: usize },
     /// Cuts the node's power, and restores it after `back_ms`, if given.
@@ -61,7 +61,7 @@ pub enum Act {
     /// Kills both processes at once, so that neither releases anything. Restarts the daemon after `back_ms`, if given.
     KillBoth { node: usize, back_ms: Option<u64> },
     /// An operator runs a command.
-    Ask { node: usize, ask: Ask },
+    Ask { node: usize, ask: ClusterRequest },
     /// An attacker replays recorded frames.
     Replay { to: usize },
     /// An attacker replays frames that were never delivered.
@@ -89,29 +89,29 @@ pub enum Act {
     /// a suspend; a paused VM does not.
     Freeze { node: usize, ms: u64, told: bool },
     /// Damages persistent state, which the daemon notices at its next start.
-    Harm { node: usize, harm: Harm },
+    Harm { node: usize, harm: StateDamage },
     /// Cuts the power and reverts disk and clock, as on a read-only image, so that the next incarnation reuses the
     /// generation number. An attacker then replays the responses that the previous incarnation received.
-    Anew { node: usize, back_ms: u64 },
+    Revert { node: usize, back_ms: u64 },
     /// The wall clock steps.
     StepClock { node: usize, seconds: i64 },
     /// An operator runs the same command on all nodes at once.
-    AskAll { ask: Ask },
+    AskAll { ask: ClusterRequest },
     /// The operator changes a file of one node and restarts it.
     Reload { node: usize },
     /// Starts a fault that lasts for `ms`, or until everything is repaired.
-    Trouble { trouble: Trouble, ms: Option<u64> },
+    Fault { trouble: LastingFault, ms: Option<u64> },
     /// Moves the leader of the application that a group follows to this node.
     Lead { node: usize, group: usize },
     /// Restarts the witness host, or empties the witness store.
     WitnessForgets,
     /// Repairs all faults: links, agents, stalls and power.
-    Mend,
+    Repair,
 }
 
 /// Damage to the persistent state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Harm {
+pub enum StateDamage {
     /// Its replicas lose their newest commits, as with a write cache at a power cut. The state directory is intact.
     LogTail,
     /// All state files are lost.
@@ -122,44 +122,46 @@ pub enum Harm {
     Old,
 }
 
-impl Act {
+impl SimAction {
     /// Returns the kind of fault, or `None` for booting and repairing.
-    pub fn fault(&self) -> Option<Fault> {
+    pub fn fault(&self) -> Option<SimFaultKind> {
         Some(match self {
-            Act::Boot { .. } | Act::Mend => return None,
-            Act::PowerCut { .. } => Fault::PowerCut,
-            Act::KillHeart { .. } => Fault::HeartKilled,
-            Act::KillHands { .. } => Fault::HandsKilled,
-            Act::Pause { .. } => Fault::Pause,
-            Act::Ask { ask: Ask::Maintain { .. } | Ask::EndMaintenance, .. } => Fault::Maintenance,
-            Act::Ask { .. } => Fault::Operator,
-            Act::Replay { .. } => Fault::Replay,
-            Act::ReplayUnheard { .. } => Fault::ReplayUnheard,
-            Act::ReplayNewborn { .. } => Fault::ReplayNewborn,
-            Act::Forge { .. } => Fault::Forged,
-            Act::Keyless { .. } => Fault::Keyless,
-            Act::Malformed { .. } => Fault::Malformed,
-            Act::ByHand { .. } => Fault::ByHand,
-            Act::SyncFails { .. } => Fault::SyncFails,
-            Act::KillBoth { .. } => Fault::AllKilled,
-            Act::PauseAll { .. } => Fault::PauseAll,
-            Act::Freeze { told: false, .. } => Fault::Freeze,
-            Act::Freeze { told: true, .. } => Fault::Suspend,
-            Act::Harm { harm: Harm::Lost, .. } => Fault::StateLost,
-            Act::Harm { harm: Harm::Torn | Harm::LogTail, .. } => Fault::StateTorn,
-            Act::Harm { harm: Harm::Old, .. } => Fault::StateOld,
-            Act::Anew { .. } => Fault::Anew,
-            Act::StepClock { .. } => Fault::WallClock,
-            Act::AskAll { .. } => Fault::Both,
-            Act::Reload { .. } => Fault::Reload,
-            Act::Lead { .. } => Fault::Led,
-            Act::WitnessForgets => Fault::Witness,
-            Act::Trouble { trouble, .. } => trouble.fault(),
+            SimAction::Boot { .. } | SimAction::Repair => return None,
+            SimAction::PowerCut { .. } => SimFaultKind::PowerCut,
+            SimAction::KillHeart { .. } => SimFaultKind::HeartKilled,
+            SimAction::KillHands { .. } => SimFaultKind::HandsKilled,
+            SimAction::Pause { .. } => SimFaultKind::Pause,
+            SimAction::Ask { ask: ClusterRequest::Maintain { .. } | ClusterRequest::EndMaintenance, .. } => {
+                SimFaultKind::Maintenance
+            }
+            SimAction::Ask { .. } => SimFaultKind::Operator,
+            SimAction::Replay { .. } => SimFaultKind::Replay,
+            SimAction::ReplayUnheard { .. } => SimFaultKind::ReplayUnheard,
+            SimAction::ReplayNewborn { .. } => SimFaultKind::ReplayNewborn,
+            SimAction::Forge { .. } => SimFaultKind::Forged,
+            SimAction::Keyless { .. } => SimFaultKind::Keyless,
+            SimAction::Malformed { .. } => SimFaultKind::Malformed,
+            SimAction::ByHand { .. } => SimFaultKind::ByHand,
+            SimAction::SyncFails { .. } => SimFaultKind::SyncFails,
+            SimAction::KillBoth { .. } => SimFaultKind::AllKilled,
+            SimAction::PauseAll { .. } => SimFaultKind::PauseAll,
+            SimAction::Freeze { told: false, .. } => SimFaultKind::Freeze,
+            SimAction::Freeze { told: true, .. } => SimFaultKind::Suspend,
+            SimAction::Harm { harm: StateDamage::Lost, .. } => SimFaultKind::StateLost,
+            SimAction::Harm { harm: StateDamage::Torn | StateDamage::LogTail, .. } => SimFaultKind::StateTorn,
+            SimAction::Harm { harm: StateDamage::Old, .. } => SimFaultKind::StateOld,
+            SimAction::Revert { .. } => SimFaultKind::Revert,
+            SimAction::StepClock { .. } => SimFaultKind::WallClock,
+            SimAction::AskAll { .. } => SimFaultKind::Both,
+            SimAction::Reload { .. } => SimFaultKind::Reload,
+            SimAction::Lead { .. } => SimFaultKind::Led,
+            SimAction::WitnessForgets => SimFaultKind::Witness,
+            SimAction::Fault { trouble, .. } => trouble.fault(),
         })
     }
 }
 
-impl Act {
+impl SimAction {
     /// Returns the duration, if the action has one that can be shrunk.
     pub(crate) fn length_ms(&self) -> Option<u64> {
         self.clone().length_mut().copied()
@@ -167,8 +169,8 @@ impl Act {
 
     pub(crate) fn length_mut(&mut self) -> Option<&mut u64> {
         match self {
-            Act::Pause { ms, .. } | Act::PauseAll { ms } | Act::Freeze { ms, .. } => Some(ms),
-            Act::PowerCut { back_ms: ms, .. } | Act::Trouble { ms, .. } => ms.as_mut(),
+            SimAction::Pause { ms, .. } | SimAction::PauseAll { ms } | SimAction::Freeze { ms, .. } => Some(ms),
+            SimAction::PowerCut { back_ms: ms, .. } | SimAction::Fault { ms, .. } => ms.as_mut(),
             _ => None,
         }
     }

@@ -3,51 +3,51 @@
 
 use crate::clock::SECOND;
 use crate::oracle::Invariant;
-use crate::world::{Happening, World};
-use systole_core::{Condition, Input, JobId};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{GroupCondition, Input, JobId};
 
 /// The shortest and longest time in milliseconds until an HTTP health check detects a hang.
-const HANG_SEEN: (u64, u64) = (10_000, 20_000);
+const HANG_DETECTION_MS: (u64, u64) = (10_000, 20_000);
 /// The time within which the core must react to a reported failure.
-const SEEN_TO: u64 = SECOND;
+const REACTION_NS: u64 = SECOND;
 
-impl World {
+impl SimWorld {
     /// Makes the service of a group fail on a node, if it runs there.
     pub(crate) fn service_fails(&mut self, index: usize, group: usize) {
         let is_warm = self.is_warm(group);
         let resource = &mut self.nodes[index].resources[group];
-        let held = resource.holds && resource.found == Condition::Running && !resource.lied;
+        let held = resource.holds && resource.found == GroupCondition::Running && !resource.lied;
         let aside = is_warm && !resource.holds && resource.warm;
         if !held && !aside {
             return;
         }
         resource.warm = false;
         if held {
-            resource.found = Condition::Partial;
+            resource.found = GroupCondition::Partial;
         }
         resource.downs += 1;
         resource.down = Some(resource.downs);
-        self.tell(|w| format!("{}: the service of group {group} is down", w.nodes[index].name));
-        self.notice(index, group);
+        self.trace(|w| format!("{}: the service of group {group} is down", w.nodes[index].name));
+        self.schedule_detection(index, group);
     }
 
     /// Schedules the detection of a failed service.
-    pub(crate) fn notice(&mut self, index: usize, group: usize) {
+    pub(crate) fn schedule_detection(&mut self, index: usize, group: usize) {
         let resource = &self.nodes[index].resources[group];
         let Some(down) = resource.down else { return };
-        let span = if resource.manners.service_hangs > 0 {
-            self.duration(HANG_SEEN.0, HANG_SEEN.1)
+        let span = if resource.faults.service_hangs > 0 {
+            self.duration(HANG_DETECTION_MS.0, HANG_DETECTION_MS.1)
         } else {
             self.duration(1, 20)
         };
-        let hands_life = self.nodes[index].hands_life;
-        self.push(self.now + span, Happening::Seen { node: index, hands_life, group, down });
+        let hands_life = self.nodes[index].hands_incarnation;
+        self.push(self.now + span, ScheduledEvent::FailureDetected { node: index, hands_life, group, down });
     }
 
     /// Resumes monitoring after a restart of the hands process.
-    pub(crate) fn watch_again(&mut self, index: usize) {
+    pub(crate) fn resume_monitoring(&mut self, index: usize) {
         for group in 0..self.nodes[index].resources.len() {
-            self.notice(index, group);
+            self.schedule_detection(index, group);
         }
     }
 
@@ -55,59 +55,59 @@ impl World {
     pub(crate) fn service_runs(&mut self, index: usize, group: usize, job: JobId) {
         let resource = &self.nodes[index].resources[group];
         let runs = resource.holds || self.is_warm(group) && resource.warm;
-        if runs && resource.manners.service_dies + resource.manners.service_hangs > 0 {
+        if runs && resource.faults.service_dies + resource.faults.service_hangs > 0 {
             let span = self.duration(50, 3000);
-            self.push(self.now + span, Happening::Fails { node: index, group, job });
+            self.push(self.now + span, ScheduledEvent::Fails { node: index, group, job });
         }
     }
 
     pub(crate) fn service_may_fail(&mut self, index: usize, group: usize, _job: JobId) {
-        let manners = self.nodes[index].resources[group].manners;
+        let manners = self.nodes[index].resources[group].faults;
         if manners.service_dies + manners.service_hangs > 0 {
             self.service_fails(index, group);
         }
     }
 
-    pub(crate) fn service_seen(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
+    pub(crate) fn report_service_failure(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
         if !node.hands_up
-            || node.hands_life != hands_life
+            || node.hands_incarnation != hands_life
             || resource.down != Some(down)
             || resource.job.is_some()
-            || resource.found == Condition::Stopped && !self.is_warm(group)
+            || resource.found == GroupCondition::Stopped && !self.is_warm(group)
         {
             return;
         }
         let id = node.settings.groups[group].id;
-        self.tell(|w| format!("{}: detects that the service of group {group} is down", w.nodes[index].name));
+        self.trace(|w| format!("{}: detects that the service of group {group} is down", w.nodes[index].name));
         self.nodes[index].resources[group].told = Some(down);
         self.input(index, Input::ResourceFailed { group: id, why: "apache2: the process exited".into() });
-        self.push(self.now + SEEN_TO, Happening::SeenTo { node: index, hands_life, group, down });
+        self.push(self.now + REACTION_NS, ScheduledEvent::ReactionDeadline { node: index, hands_life, group, down });
     }
 
     /// Checks L11: a service that was reported as failed is restarted or stopped at once.
-    pub(crate) fn judge_service(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
+    pub(crate) fn check_service(&mut self, index: usize, hands_life: u64, group: usize, down: u64) {
         let node = &self.nodes[index];
         let resource = &node.resources[group];
-        let excused = self.is_in_peace(index)
+        let excused = self.is_in_maintenance(index)
             || !node.hands_up
-            || node.hands_life != hands_life
+            || node.hands_incarnation != hands_life
             || node.paused_until.is_some()
-            || node.old;
+            || node.legacy;
         // A failed stop leaves the service as it is.
-        let stuck = resource.manners.stop_fails > 0 || resource.manners.hangs > 0 || resource.manners.stop_lies;
+        let stuck = resource.faults.stop_fails > 0 || resource.faults.hangs > 0 || resource.faults.stop_lies;
         if !excused
             && !stuck
             && node.core.is_some()
             && resource.down == Some(down)
             && resource.job.is_none()
-            && resource.found != Condition::Stopped
+            && resource.found != GroupCondition::Stopped
         {
-            let woke = node.away_at.is_some_and(|at| self.now - at < 2 * SEEN_TO);
+            let woke = node.away_at.is_some_and(|at| self.now - at < 2 * REACTION_NS);
             let what = format!("{} does not react to the failed service of group {group}", node.name);
             if !woke && !self.is_stuck(index, group) {
-                self.oracle.break_rule(Invariant::L11, self.now, what);
+                self.oracle.violate(Invariant::L11, self.now, what);
             }
         }
     }

@@ -2,9 +2,9 @@
 
 mod files;
 
-use crate::oracle::{Invariant, Violation};
-use crate::run::{Report, play};
-use crate::script::{Act, Ending, Script, Step};
+use crate::oracle::{Invariant, InvariantViolation};
+use crate::run::{RunReport, play};
+use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
 
 pub use files::paste;
 
@@ -13,11 +13,11 @@ const PLAYS_MAX: usize = 3000;
 
 /// The result of shrinking a script.
 #[derive(Debug, Clone)]
-pub struct Shrunk {
+pub struct ShrunkScript {
     /// The shortest script found.
-    pub script: Script,
+    pub script: SimScript,
     /// The violation that it causes.
-    pub violation: Violation,
+    pub violation: InvariantViolation,
     /// The number of actions in the original script.
     pub acts_before: usize,
     /// The number of simulations that shrinking took.
@@ -26,12 +26,15 @@ pub struct Shrunk {
 
 /// Shrinks a script, or returns `None` if it violates no invariant. The seed is unchanged, so the result is
 /// reproducible.
-pub fn shrink(script: &Script) -> Option<Shrunk> {
+pub fn shrink(script: &SimScript) -> Option<ShrunkScript> {
     shrink_with(script, &mut |script| play(script, false).violation)
 }
 
 /// Shrinks a script like `shrink`, with a custom function to simulate it.
-pub(crate) fn shrink_with(script: &Script, play: &mut dyn FnMut(&Script) -> Option<Violation>) -> Option<Shrunk> {
+pub(crate) fn shrink_with(
+    script: &SimScript,
+    play: &mut dyn FnMut(&SimScript) -> Option<InvariantViolation>,
+) -> Option<ShrunkScript> {
     let violation = play(script)?;
     let invariant = violation.invariant;
     let acts_before = script.acts.len();
@@ -46,25 +49,25 @@ pub(crate) fn shrink_with(script: &Script, play: &mut dyn FnMut(&Script) -> Opti
         }
     }
     let Shrinker { best, violation, plays, .. } = shrinker;
-    Some(Shrunk { script: best, violation, acts_before, plays })
+    Some(ShrunkScript { script: best, violation, acts_before, plays })
 }
 
 /// Returns the trace without routine lines.
-pub fn essential(report: &Report) -> Vec<&str> {
-    report.story.iter().filter(|line| !line.routine).map(|line| line.text.as_str()).collect()
+pub fn essential(report: &RunReport) -> Vec<&str> {
+    report.trace.iter().filter(|line| !line.routine).map(|line| line.text.as_str()).collect()
 }
 
 struct Shrinker<'a> {
-    play: &'a mut dyn FnMut(&Script) -> Option<Violation>,
+    play: &'a mut dyn FnMut(&SimScript) -> Option<InvariantViolation>,
     invariant: Invariant,
-    best: Script,
-    violation: Violation,
+    best: SimScript,
+    violation: InvariantViolation,
     plays: usize,
 }
 
 impl Shrinker<'_> {
     /// Keeps a script if it still breaks the same rule.
-    fn offer(&mut self, script: Script) -> bool {
+    fn offer(&mut self, script: SimScript) -> bool {
         if self.plays >= PLAYS_MAX {
             return false;
         }
@@ -85,7 +88,7 @@ impl Shrinker<'_> {
         script.acts.retain(|step| step.at_ms <= broken_ms);
         let last = script.acts.last().map_or(0, |step| step.at_ms);
         self.offer(script.clone());
-        script.ending = Ending::After { ms: (broken_ms - last.min(broken_ms)) / 1000 * 1000 + 2000 };
+        script.ending = ScriptEnding::After { ms: (broken_ms - last.min(broken_ms)) / 1000 * 1000 + 2000 };
         self.offer(script);
     }
 
@@ -156,7 +159,7 @@ impl Shrinker<'_> {
 }
 
 /// Moves one action to another time, but not before its predecessor.
-fn moved(script: &Script, place: usize, at_ms: u64) -> Script {
+fn moved(script: &SimScript, place: usize, at_ms: u64) -> SimScript {
     let mut script = script.clone();
     let before = place.checked_sub(1).and_then(|i| script.acts.get(i)).map_or(0, |step| step.at_ms);
     script.acts[place].at_ms = at_ms.max(before);
@@ -164,7 +167,7 @@ fn moved(script: &Script, place: usize, at_ms: u64) -> Script {
 }
 
 /// Returns shorter and rounder durations to try for an action, the shortest first.
-fn lengths(act: &Act) -> Vec<u64> {
+fn lengths(act: &SimAction) -> Vec<u64> {
     let Some(ms) = act.length_ms() else { return Vec::new() };
     let mut shorter = vec![ms / 8, ms / 4, ms / 2, ms * 3 / 4];
     let round = if ms > 2000 { 1000 } else { 100 };
@@ -175,19 +178,19 @@ fn lengths(act: &Act) -> Vec<u64> {
     shorter
 }
 
-fn set_length(act: &mut Act, ms: u64) {
+fn set_length(act: &mut SimAction, ms: u64) {
     if let Some(length) = act.length_mut() {
         *length = ms;
     }
 }
 
 /// Renders the shrunk script, its trace, and the files of a scenario.
-pub fn tell(shrunk: &Shrunk) -> String {
+pub fn render(shrunk: &ShrunkScript) -> String {
     let report = play(&shrunk.script, true);
-    let steps: &[Step] = &shrunk.script.acts;
+    let steps: &[TimedAction] = &shrunk.script.acts;
     let mut text =
         format!("{} of {} actions are left after {} simulations:\n", steps.len(), shrunk.acts_before, shrunk.plays);
-    text.push_str(&crate::script::words(steps, &shrunk.script.plan));
+    text.push_str(&crate::script::format_actions(steps, &shrunk.script.plan));
     text.push_str("\nwhat happens:\n");
     essential(&report).iter().for_each(|line| {
         text.push_str(line);

@@ -1,51 +1,57 @@
 //! Records the inputs and outputs of one simulated node in the daemon's format, with one recording for each
 //! incarnation.
 
-use crate::brain::Brain;
-use crate::misfortune::draw;
+use crate::brain::NodeLogic;
+use crate::misfortune::generate_script;
 use crate::run::play_recorded;
 use std::path::Path;
 use std::process::ExitCode;
-use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
-use systole_core::{Identity, Input, Moment, Output, Settings};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::{ClusterSettings, Input, Moment, NodeIdentity, Output};
 
 /// The recorded inputs and outputs of one node.
 #[derive(Debug, Clone)]
-pub struct Tape {
+pub struct NodeRecorder {
     node: usize,
-    lives: Vec<Vec<Entry>>,
+    lives: Vec<Vec<RecordingEntry>>,
 }
 
-impl Tape {
+impl NodeRecorder {
     /// Creates an empty recorder for the node with this index.
-    pub fn new(node: usize) -> Tape {
-        Tape { node, lives: Vec::new() }
+    pub fn new(node: usize) -> NodeRecorder {
+        NodeRecorder { node, lives: Vec::new() }
     }
 
     /// Returns one recording for each incarnation.
-    pub fn lives(self) -> Vec<Vec<Entry>> {
+    pub fn lives(self) -> Vec<Vec<RecordingEntry>> {
         self.lives
     }
 
-    pub(crate) fn boots(&mut self, node: usize, settings: &Settings, identity: &Identity, at: Moment) {
+    pub(crate) fn record_boot(&mut self, node: usize, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) {
         if node == self.node {
-            let origin = Origin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
+            let origin =
+                RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
             let program = env!("CARGO_PKG_VERSION").to_owned();
-            self.lives.push(vec![Entry::Head(Box::new(Head { format: FORMAT, program, at_ms: 0, origin }))]);
+            self.lives.push(vec![RecordingEntry::Head(Box::new(RecordingHeader {
+                format: FORMAT,
+                program,
+                at_ms: 0,
+                origin,
+            }))]);
         }
     }
 
-    pub(crate) fn hears(&mut self, node: usize, at: Moment, input: &Input) {
+    pub(crate) fn record_input(&mut self, node: usize, at: Moment, input: &Input) {
         if let (true, Some(life)) = (node == self.node, self.lives.last_mut()) {
-            life.push(Entry::Turn(Turn { at, input: input.clone(), outputs: Vec::new() }));
+            life.push(RecordingEntry::Turn(RecordedTurn { at, input: input.clone(), outputs: Vec::new() }));
         }
     }
 
-    pub(crate) fn wants(&mut self, node: usize, core: &mut Brain, output: &Output) {
+    pub(crate) fn record_output(&mut self, node: usize, core: &mut NodeLogic, output: &Output) {
         if node != self.node {
             return;
         }
-        if let Some(Entry::Turn(turn)) = self.lives.last_mut().and_then(|life| life.last_mut()) {
+        if let Some(RecordingEntry::Turn(turn)) = self.lives.last_mut().and_then(|life| life.last_mut()) {
             turn.outputs.push(output.clone());
             if matches!(output, Output::Exit | Output::Restart { .. }) {
                 // The world does not poll a core after it has exited, but a replay does.
@@ -61,7 +67,7 @@ pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
         eprintln!("systole-sim: record needs a seed, a node index (counted from 0) and a directory");
         return ExitCode::from(2);
     };
-    let (report, lives) = play_recorded(&draw(seed), node);
+    let (report, lives) = play_recorded(&generate_script(seed), node);
     let save = || -> std::io::Result<()> {
         std::fs::create_dir(dir)?;
         for (number, life) in (1..).zip(&lives) {

@@ -1,16 +1,16 @@
 //! Sums over a run: the time in split brain, and the time without service.
 
 use crate::clock::{MS, SECOND};
-use crate::world::World;
+use crate::world::SimWorld;
 use std::fmt;
-use systole_core::Condition;
+use systole_core::GroupCondition;
 
 /// A longer overlap counts as a split brain, and a shorter one as a handover.
-const TWO_MASTERS_NS: u64 = 500 * MS;
+const SPLIT_BRAIN_NS: u64 = 500 * MS;
 
 /// Statistics of one or more runs. Times are summed over groups: two groups for one second count as two seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Totals {
+pub struct RunTotals {
     /// The total simulated time.
     pub groups_ns: u64,
     /// The time for which several running nodes had the address.
@@ -20,24 +20,24 @@ pub struct Totals {
     /// The runs in which a group was in split brain for more than half a second in total.
     pub runs_with_two: u64,
     /// The failovers caused by the host probe.
-    pub pulseless: u64,
+    pub probe_failovers: u64,
     /// The host-probe failovers from a node that clients reached.
-    pub pulseless_reached: u64,
+    pub probe_failovers_reachable: u64,
     /// The host-probe failovers from a node that thawed just after the last probe.
-    pub pulseless_waking: u64,
+    pub probe_failovers_thawing: u64,
     /// Nodes that were lost on purpose while no node reported a problem (V4).
     pub readiness_trials: u64,
 }
 
 /// The current state of a group, and its time in split brain so far.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Now {
+pub(crate) struct GroupTally {
     two: bool,
     nobody: bool,
     two_ns: u64,
 }
 
-impl World {
+impl SimWorld {
     /// Counts `span` towards the state that was seen last.
     pub(crate) fn count_time(&mut self, span: u64) {
         for group in &mut self.standing_now {
@@ -48,39 +48,39 @@ impl World {
     }
 
     /// Notes how many nodes have the group's address.
-    pub(crate) fn see_standing(&mut self, group: usize) {
+    pub(crate) fn update_tally(&mut self, group: usize) {
         let mut holders = self.nodes.iter().filter(|node| node.frozen.is_none() && node.resources[group].holds);
         let (first, second) = (holders.next(), holders.next());
         let runs = first.into_iter().chain(second).chain(holders);
-        let nobody = !runs.map(|node| node.resources[group].found).any(|found| found == Condition::Running);
+        let nobody = !runs.map(|node| node.resources[group].found).any(|found| found == GroupCondition::Running);
         if let Some(now) = self.standing_now.get_mut(group) {
             (now.two, now.nobody) = (second.is_some(), nobody);
         }
     }
 
     /// The sums of the whole run.
-    pub(crate) fn totals(&self) -> Totals {
+    pub(crate) fn totals(&self) -> RunTotals {
         let two_ns = self.standing_now.iter().map(|group| group.two_ns).sum();
-        let runs_with_two = u64::from(self.standing_now.iter().any(|group| group.two_ns > TWO_MASTERS_NS));
-        Totals { two_ns, runs_with_two, ..self.totals }
+        let runs_with_two = u64::from(self.standing_now.iter().any(|group| group.two_ns > SPLIT_BRAIN_NS));
+        RunTotals { two_ns, runs_with_two, ..self.totals }
     }
 }
 
-impl Totals {
+impl RunTotals {
     /// Adds the totals of another run.
-    pub fn add(&mut self, other: &Totals) {
+    pub fn add(&mut self, other: &RunTotals) {
         self.groups_ns += other.groups_ns;
         self.two_ns += other.two_ns;
         self.nobody_ns += other.nobody_ns;
         self.runs_with_two += other.runs_with_two;
-        self.pulseless += other.pulseless;
-        self.pulseless_reached += other.pulseless_reached;
-        self.pulseless_waking += other.pulseless_waking;
+        self.probe_failovers += other.probe_failovers;
+        self.probe_failovers_reachable += other.probe_failovers_reachable;
+        self.probe_failovers_thawing += other.probe_failovers_thawing;
         self.readiness_trials += other.readiness_trials;
     }
 }
 
-impl fmt::Display for Totals {
+impl fmt::Display for RunTotals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let share = |ns: u64| 100.0 * ns as f64 / self.groups_ns.max(1) as f64;
         let seconds = |ns: u64| ns as f64 / SECOND as f64;
@@ -95,9 +95,9 @@ impl fmt::Display for Totals {
             seconds(self.nobody_ns),
             share(self.nobody_ns),
             seconds(self.groups_ns),
-            self.pulseless,
-            self.pulseless_reached,
-            self.pulseless_waking
+            self.probe_failovers,
+            self.probe_failovers_reachable,
+            self.probe_failovers_thawing
         )?;
         if self.readiness_trials > 0 {
             write!(f, "; {} losses of a node that reported no problem", self.readiness_trials)?;

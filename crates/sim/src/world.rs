@@ -4,36 +4,38 @@
 mod happening;
 mod idle;
 
-pub(crate) use happening::Happening;
+pub(crate) use happening::ScheduledEvent;
 
-use crate::acting::copies::Data;
-use crate::acting::witness::Witnessing;
-use crate::acting::{Answers, rhythm::Rhythm};
-use crate::agents::Resource;
-use crate::brain::Brain;
-use crate::chronicle::Chronicle;
-use crate::clock::{Clock, MS, SECOND};
-use crate::fault::Injected;
-use crate::hosts::Host;
-use crate::leaders::Leader;
-use crate::network::{self, Fate, Medium, Recorded, Weather, Wire};
-use crate::node::{Disk, DiskManners, Node};
-use crate::oracle::Oracle;
-use crate::outside::View;
-use crate::parcel::Shape;
-use crate::plan::Plan;
-use crate::queue::Queue;
-use crate::random::Random;
-use crate::reader::Reader;
-use crate::refused::Places;
-use crate::script::FenceFault;
-use crate::tape::Tape;
-use crate::totals::{Now, Totals};
+use crate::acting::copies::ReplicatedData;
+use crate::acting::witness::SimWitness;
+use crate::acting::{RecordedResponses, rhythm::PeriodicFault};
+use crate::agents::SimResource;
+use crate::brain::NodeLogic;
+use crate::chronicle::RunLog;
+use crate::clock::{DriftingClock, MS, SECOND};
+use crate::fault::InjectedCounts;
+use crate::hosts::SimPingNode;
+use crate::leaders::LeaderElection;
+use crate::network::{self, CapturedFrame, FrameFate, LinkDirection, NetworkConditions, SimLinkKind};
+use crate::node::{DiskFaultCounts, SimDisk, SimNode};
+use crate::oracle::InvariantOracle;
+use crate::outside::NodeEnvironment;
+use crate::parcel::MessageShape;
+use crate::plan::ClusterPlan;
+use crate::queue::EventQueue;
+use crate::random::SeededRandom;
+use crate::reader::DecodeCache;
+use crate::refused::KnownSources;
+use crate::script::SimFenceFault;
+use crate::tape::NodeRecorder;
+use crate::totals::{GroupTally, RunTotals};
 use idle::IdleTracker;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::{Agreed, Ask, AskId, Generation, Identity, Input, LinkName, Message, Moment, Uuid};
-use systole_wire::{Frame, Keys, TextStream, encode_text};
+use systole_core::{
+    ClusterRequest, Generation, Input, LinkName, Message, Moment, NodeIdentity, QuorumRecord, RequestId, Uuid,
+};
+use systole_wire::{Frame, KeyRing, TextStream, encode_text};
 
 /// The longest delay with which the kernel removes an expired address.
 pub(crate) const KERNEL_LATE: u64 = SECOND;
@@ -49,23 +51,23 @@ pub struct TraceLine {
 
 /// One simulated cluster. A clone continues independently from the same state.
 #[derive(Debug, Clone)]
-pub struct World {
+pub struct SimWorld {
     /// The world time in nanoseconds.
     pub now: u64,
     /// The description of the cluster.
-    pub plan: Plan,
+    pub plan: ClusterPlan,
     /// The nodes in configuration order.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<SimNode>,
     /// The links, which all nodes share.
-    pub links: Vec<(LinkName, Medium)>,
+    pub links: Vec<(LinkName, SimLinkKind)>,
     /// The faults injected so far.
-    pub injected: Injected,
+    pub injected: InjectedCounts,
     /// The checker of invariants.
-    pub oracle: Oracle,
+    pub oracle: InvariantOracle,
     /// The human-readable trace, if requested.
-    pub story: Option<Vec<TraceLine>>,
+    pub trace: Option<Vec<TraceLine>>,
     /// The structured log of events, if requested.
-    pub chronicle: Option<Chronicle>,
+    pub chronicle: Option<RunLog>,
     /// A service manager restarts the daemon when it exits.
     pub restarts: bool,
     /// A healthy LAN delivers the frames from one node to another in order.
@@ -73,90 +75,90 @@ pub struct World {
     /// Only frames were sent and received since the oracle's last check, so another check would find nothing new.
     pub(crate) quiet: bool,
     /// The length of an empty frame on a serial link.
-    pub(crate) around: usize,
+    pub(crate) empty_frame_len: usize,
     /// Enables the shortcuts of a rehearsal: frame lengths are estimated, and the oracle does not see heartbeats.
     pub(crate) rehearses: bool,
     /// Frames are recorded for an attacker.
     pub(crate) records: bool,
     pub(crate) idle: IdleTracker,
-    /// A separate generator for [`World::duration`], so that durations do not depend on the number of frames sent.
-    pub(crate) durations: Option<Random>,
+    /// A separate generator for [`SimWorld::duration`], so that durations do not depend on the number of frames sent.
+    pub(crate) durations: Option<SeededRandom>,
     /// The cached length of each shape of message on a serial link.
-    pub(crate) lengths: Vec<(Shape, usize)>,
+    pub(crate) lengths: Vec<(MessageShape, usize)>,
     /// The oracle checks the invariants. Otherwise the simulation continues whatever happens.
     pub judged: bool,
     /// The number of start jobs so far.
     pub starts: u64,
     /// The number of stop jobs so far.
     pub stops: u64,
-    pub(crate) totals: Totals,
-    pub(crate) standing_now: Vec<Now>,
+    pub(crate) totals: RunTotals,
+    pub(crate) standing_now: Vec<GroupTally>,
     /// The main random generator.
-    pub random: Random,
-    pub(crate) wires: Vec<Wire>,
-    pub(crate) weather: Weather,
-    pub(crate) recorded: Vec<Recorded>,
+    pub random: SeededRandom,
+    pub(crate) wires: Vec<LinkDirection>,
+    pub(crate) conditions: NetworkConditions,
+    pub(crate) recorded: Vec<CapturedFrame>,
     /// For each node, the responses to its first heartbeats that an attacker has recorded.
-    pub(crate) answers: Vec<Answers>,
+    pub(crate) answers: Vec<RecordedResponses>,
     /// Disables the random first sequence number, to test that the oracle finds the consequences.
-    pub(crate) lives_alike: bool,
+    pub(crate) fixed_first_sequence: bool,
     /// The predetermined fates of the next frames in an exhaustive search (scope.rs).
-    pub(crate) fates: VecDeque<Fate>,
-    pub(crate) keys: Arc<Keys>,
-    pub(crate) wrong_keys: Arc<Keys>,
-    pub(crate) reader: Reader,
+    pub(crate) fates: VecDeque<FrameFate>,
+    pub(crate) keys: Arc<KeyRing>,
+    pub(crate) wrong_keys: Arc<KeyRing>,
+    pub(crate) reader: DecodeCache,
     pub(crate) era: u64,
-    pub(crate) rhythms: Vec<Rhythm>,
+    pub(crate) periodic_faults: Vec<PeriodicFault>,
     pub(crate) rhythms_begun: u64,
     /// The newest message of each node.
-    pub(crate) said_last: Vec<Option<Message>>,
+    pub(crate) last_sent: Vec<Option<Message>>,
     /// The last moment at which packet loss was indistinguishable from a dead node.
     pub(crate) lossy_at: Option<u64>,
     /// When the network conditions last changed.
-    pub(crate) weather_at: u64,
+    pub(crate) conditions_changed_at: u64,
     /// Inputs that arose while a core was being polled, each with its node and the incarnation of its hands process.
     pub(crate) late: Vec<(usize, u64, Input)>,
-    pub(crate) queue: Queue<Happening>,
+    pub(crate) queue: EventQueue<ScheduledEvent>,
     /// The number of failbacks.
-    pub(crate) homecomings: u64,
+    pub(crate) failbacks: u64,
     /// The number of moves because of ping nodes.
-    pub(crate) drawn_off: u64,
+    pub(crate) ping_moves: u64,
     /// The ping nodes.
-    pub(crate) hosts: Vec<Host>,
+    pub(crate) hosts: Vec<SimPingNode>,
     /// The leader of each group.
-    pub(crate) leaders: Vec<Leader>,
+    pub(crate) leaders: Vec<LeaderElection>,
     /// The recording of one of the nodes.
-    pub(crate) tape: Option<Tape>,
+    pub(crate) tape: Option<NodeRecorder>,
     /// The number of stops and starts because a node was cut off from its neighbours.
     pub(crate) cut_off: u64,
     /// The number of active faults that keep the router from answering.
     pub(crate) router_down: u32,
-    pub(crate) witness: Witnessing,
+    pub(crate) witness: SimWitness,
     /// The active faults of fences, each with the node that the device should switch.
-    pub(crate) fence_faults: Vec<(usize, FenceFault)>,
+    pub(crate) fence_faults: Vec<(usize, SimFenceFault)>,
     /// The replicated data of each group.
-    pub(crate) data: Vec<Data>,
+    pub(crate) data: Vec<ReplicatedData>,
     asks: u64,
 }
 
-impl World {
+impl SimWorld {
     /// Creates a world in which all nodes are off. `dice` seeds packet loss, latencies and durations. `told` enables
     /// the trace.
-    pub fn new(plan: Plan, dice: u64, told: bool) -> World {
+    pub fn new(plan: ClusterPlan, dice: u64, told: bool) -> SimWorld {
         let count = plan.count();
-        let oracle = Oracle::new(count, plan.groups().len(), plan.timing()).of(&plan);
-        let mut world = World {
+        let oracle = InvariantOracle::new(count, plan.groups().len(), plan.timing()).of(&plan);
+        let mut world = SimWorld {
             now: 0,
             nodes: Vec::new(),
             links: plan.links.clone(),
-            injected: Injected::default(),
+            injected: InjectedCounts::default(),
             oracle,
-            story: told.then(Vec::new),
+            trace: told.then(Vec::new),
             chronicle: None,
             restarts: true,
             in_order: false,
             quiet: false,
-            around: encode_text(&Frame::new(), &network::keys()).len(),
+            empty_frame_len: encode_text(&Frame::new(), &network::keys()).len(),
             rehearses: false,
             records: true,
             idle: IdleTracker::default(),
@@ -165,65 +167,65 @@ impl World {
             judged: true,
             starts: 0,
             stops: 0,
-            random: Random::new(dice),
-            wires: vec![Wire::default(); count * count * plan.links.len()],
-            weather: Weather::default(),
+            random: SeededRandom::new(dice),
+            wires: vec![LinkDirection::default(); count * count * plan.links.len()],
+            conditions: NetworkConditions::default(),
             recorded: Vec::new(),
-            answers: vec![Answers::default(); count],
-            lives_alike: false,
+            answers: vec![RecordedResponses::default(); count],
+            fixed_first_sequence: false,
             fates: VecDeque::new(),
             keys: Arc::new(network::keys()),
             wrong_keys: Arc::new(network::wrong_keys()),
-            reader: Reader::default(),
+            reader: DecodeCache::default(),
             era: 0,
-            rhythms: Vec::new(),
+            periodic_faults: Vec::new(),
             rhythms_begun: 0,
-            said_last: vec![None; count],
+            last_sent: vec![None; count],
             lossy_at: None,
-            weather_at: 0,
-            totals: Totals::default(),
-            standing_now: vec![Now::default(); plan.groups().len()],
+            conditions_changed_at: 0,
+            totals: RunTotals::default(),
+            standing_now: vec![GroupTally::default(); plan.groups().len()],
             late: Vec::new(),
-            queue: Queue::new(),
-            homecomings: 0,
-            drawn_off: 0,
-            hosts: vec![Host::default(); plan.hosts().len()],
-            leaders: vec![Leader::default(); plan.groups().len()],
+            queue: EventQueue::new(),
+            failbacks: 0,
+            ping_moves: 0,
+            hosts: vec![SimPingNode::default(); plan.hosts().len()],
+            leaders: vec![LeaderElection::default(); plan.groups().len()],
             tape: None,
             cut_off: 0,
             router_down: 0,
-            witness: Witnessing::of(&plan),
+            witness: SimWitness::of(&plan),
             fence_faults: Vec::new(),
-            data: vec![Data::default(); plan.groups().len()],
+            data: vec![ReplicatedData::default(); plan.groups().len()],
             asks: 0,
             plan,
         };
-        world.nodes = (0..count).map(|index| world.machine(index)).collect();
-        world.begin_copies();
+        world.nodes = (0..count).map(|index| world.new_node(index)).collect();
+        world.begin_replication();
         world
     }
 
-    fn machine(&mut self, index: usize) -> Node {
+    fn new_node(&mut self, index: usize) -> SimNode {
         let settings = self.plan.settings[index].clone();
         let offset = SECOND + self.random.below(1_000_000) * MS;
-        Node {
+        SimNode {
             name: settings.me.clone(),
             core: None,
-            old: false,
-            disk: Disk { identity: index as u8 + 1, ..Disk::default() },
-            backup: Disk::default(),
+            legacy: false,
+            disk: SimDisk { identity: index as u8 + 1, ..SimDisk::default() },
+            backup: SimDisk::default(),
             wall_error_s: 0,
             frozen: None,
             thawed_at: None,
-            keeping: 0,
+            pending_writes: 0,
             unkept: false,
-            disk_manners: DiskManners::default(),
+            disk_faults: DiskFaultCounts::default(),
             wrong_key: 0,
-            clock: Clock { offset, error: self.plan.clock_errors.get(index).copied().unwrap_or(0), stood: 0 },
-            resources: vec![Resource::nothing(); self.plan.groups().len()],
-            life: 0,
+            clock: DriftingClock { offset, error: self.plan.clock_errors.get(index).copied().unwrap_or(0), stood: 0 },
+            resources: vec![SimResource::nothing(); self.plan.groups().len()],
+            incarnation: 0,
             hands_up: false,
-            hands_life: 0,
+            hands_incarnation: 0,
             releasing_until: None,
             last_words: (Vec::new(), 0),
             wake: 0,
@@ -231,17 +233,17 @@ impl World {
             paused_until: None,
             refuses_from: None,
             maintained: None,
-            kept_at: 0,
+            renewed_at: 0,
             waiting: Vec::new(),
             streams: Vec::new(),
-            places: Places::default(),
+            places: KnownSources::default(),
             pulled: vec![0; self.links.len()],
-            uncabled_at: None,
-            view: View {
+            unplugged_at: None,
+            view: NodeEnvironment {
                 live: vec![None; self.links.len()],
                 shut: vec![0; self.links.len()],
-                pulses: vec![None; self.plan.count()],
-                ..View::default()
+                host_probes: vec![None; self.plan.count()],
+                ..NodeEnvironment::default()
             },
             away_at: Some(0),
             paused_ns: 0,
@@ -253,21 +255,21 @@ impl World {
     }
 
     /// Adds a line to the trace, if that is enabled.
-    pub(crate) fn tell(&mut self, text: impl FnOnce(&World) -> String) {
+    pub(crate) fn trace(&mut self, text: impl FnOnce(&SimWorld) -> String) {
         self.trace_line(false, text);
     }
 
     /// Adds a line to the trace like `tell`, and says whether it is routine.
-    pub(crate) fn trace_line(&mut self, routine: bool, text: impl FnOnce(&World) -> String) {
-        if self.story.is_some() {
+    pub(crate) fn trace_line(&mut self, routine: bool, text: impl FnOnce(&SimWorld) -> String) {
+        if self.trace.is_some() {
             let text = format!("{:>9.3} s  {}", self.now as f64 / SECOND as f64, text(self));
-            if let Some(story) = &mut self.story {
+            if let Some(story) = &mut self.trace {
                 story.push(TraceLine { text, routine });
             }
         }
     }
 
-    pub(crate) fn push(&mut self, at: u64, happening: Happening) {
+    pub(crate) fn push(&mut self, at: u64, happening: ScheduledEvent) {
         self.queue.push(at, happening);
     }
 
@@ -283,34 +285,35 @@ impl World {
         if node.core.is_some() {
             return;
         }
-        if node.disk_manners.hangs > 0 {
-            let life = node.life;
-            return self.push(now + SECOND, Happening::Boot { node: index, life });
+        if node.disk_faults.hangs > 0 {
+            let life = node.incarnation;
+            return self.push(now + SECOND, ScheduledEvent::Boot { node: index, life });
         }
-        let kept = self.next_life(index);
+        let kept = self.next_incarnation(index);
         let node = &mut self.nodes[index];
-        if node.life == 0 {
+        if node.incarnation == 0 {
             node.backup = node.disk.clone();
         }
-        node.life += 1;
+        node.incarnation += 1;
         node.settings = node.files.take().unwrap_or_else(|| node.settings.clone());
         let known = kept.peers.iter().map(|(n, (life, number, _))| (n.clone(), *life, *number)).collect();
         let unstopped = kept.peers.iter().map(|(n, (.., groups))| (n.clone(), groups.clone())).collect();
         let uuid = Uuid([kept.identity; 16]);
         // A separate generator, seeded by the node's clock, which never shows the same time twice.
-        let drawn = (Random::new(node.clock.shows(now).0).number() >> 32) as u32;
-        let chance = if self.lives_alike { 0 } else { drawn };
-        let agreed = kept.agreed.unwrap_or(if kept.peers.is_empty() { Agreed::UNKNOWN } else { Agreed::default() });
+        let drawn = (SeededRandom::new(node.clock.shows(now).0).number() >> 32) as u32;
+        let chance = if self.fixed_first_sequence { 0 } else { drawn };
+        let agreed =
+            kept.agreed.unwrap_or(if kept.peers.is_empty() { QuorumRecord::UNKNOWN } else { QuorumRecord::default() });
         let (generation, rights) = (Generation(kept.generation), kept.rights.clone());
-        let identity = Identity { uuid, generation, chance, known, unstopped, agreed, rights };
+        let identity = NodeIdentity { uuid, generation, sequence_seed: chance, known, unstopped, agreed, rights };
         if let Some(tape) = &mut self.tape {
-            tape.boots(index, &node.settings, &identity, node.clock.shows(now));
+            tape.record_boot(index, &node.settings, &identity, node.clock.shows(now));
         }
-        node.core = Some(Brain::new(node.old, node.settings.clone(), identity, node.clock.shows(now)));
+        node.core = Some(NodeLogic::new(node.legacy, node.settings.clone(), identity, node.clock.shows(now)));
         node.streams = self.links.iter().map(|_| TextStream::new()).collect();
         node.waiting.clear();
         self.answers[index].begin();
-        node.places = Places::default();
+        node.places = KnownSources::default();
         (node.wake, node.booted_at, node.paused_ns, node.paused_until) = (now, now, 0, None);
         node.away_at = Some(now);
         node.view.powered = true;
@@ -320,31 +323,31 @@ impl World {
         for (other, node) in self.nodes.iter().enumerate() {
             kept.peers.get(&node.name).into_iter().for_each(|known| self.oracle.remembers(index, other, known));
         }
-        self.tell(|w| format!("{}: boots, generation {generation}", w.nodes[index].name));
+        self.trace(|w| format!("{}: boots, generation {generation}", w.nodes[index].name));
         for (link, causes) in pulled.into_iter().enumerate() {
             let (name, medium) = self.links[link].clone();
             self.input(index, Input::LinkChanged { link: name.clone(), open: true, why: "open".into() });
-            if medium == Medium::Lan {
+            if medium == SimLinkKind::Lan {
                 self.input(
                     index,
                     Input::CarrierChanged { interface: name.0.as_ref().to_owned(), carrier: causes == 0 },
                 );
             }
         }
-        self.cables_tell();
+        self.report_cable_signals();
         self.leaders_change();
         self.pings_begin(index);
         self.hands_begin(index);
     }
 
     /// Passes an operator's command to a node.
-    pub fn ask(&mut self, index: usize, ask: Ask) {
+    pub fn ask(&mut self, index: usize, ask: ClusterRequest) {
         if self.nodes[index].core.is_none() || !self.nodes[index].hands_up {
             return;
         }
-        self.tell(|w| format!("{}: the operator asks for {ask:?}", w.nodes[index].name));
+        self.trace(|w| format!("{}: the operator asks for {ask:?}", w.nodes[index].name));
         self.asks += 1;
-        self.note_ask(index, AskId(self.asks), &ask);
-        self.input(index, Input::Asked { id: AskId(self.asks), ask });
+        self.note_ask(index, RequestId(self.asks), &ask);
+        self.input(index, Input::Requested { id: RequestId(self.asks), ask });
     }
 }

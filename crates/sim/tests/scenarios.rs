@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
-use systole_sim::scenario::Scenario;
+use systole_sim::scenario::SimScenario;
 
 /// Guards against scenarios going missing unnoticed.
 const AT_LEAST: usize = 250;
@@ -31,7 +31,7 @@ fn every_scenario_comes_out_as_expected_and_breaks_no_rule() {
 }
 
 #[test]
-fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
+fn timelines_are_independent_of_the_seed_without_random_faults() {
     let chance = [
         "loss",
         "duplicate",
@@ -54,7 +54,7 @@ fn where_nothing_is_left_to_chance_other_dice_tell_the_same() {
         if text.lines().any(|line| !line.starts_with('#') && chance.iter().any(|word| line.contains(word))) {
             continue;
         }
-        let mut scenario = Scenario::read(&dir).unwrap();
+        let mut scenario = SimScenario::read(&dir).unwrap();
         scenario.story.dice += 1000;
         let (expected, told) = (fs::read_to_string(dir.join("expected.txt")).unwrap(), scenario.play().told);
         if told != expected {
@@ -83,7 +83,7 @@ fn scenarios() -> Vec<PathBuf> {
 
 /// Runs one scenario. Returns `Some` if its expected.txt was rewritten.
 fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
-    let scenario = Scenario::read(dir).map_err(|e| e.to_string())?;
+    let scenario = SimScenario::read(dir).map_err(|e| e.to_string())?;
     let played = scenario.play();
     let broken = played.violation.as_ref().map(|v| format!("{:?}", v.invariant));
     let path = dir.join("expected.txt");

@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use systole_sys::announce::Announcer;
-use systole_sys::netlink::{Added, Address, Netlink};
+use systole_sys::netlink::{AddOutcome, InterfaceAddress, Netlink};
 
 const SIZES: [u32; 3] = [1, 100, 1000];
 const SAMPLES: usize = 40;
@@ -59,8 +59,8 @@ fn index() -> u32 {
     *INDEX.get_or_init(|| Netlink::open().unwrap().interface("left").unwrap().index)
 }
 
-fn addresses(count: u32) -> Vec<Address> {
-    let one = |n| Address {
+fn addresses(count: u32) -> Vec<InterfaceAddress> {
+    let one = |n| InterfaceAddress {
         index: index(),
         ip: IpAddr::from(Ipv4Addr::from(0x0a09_0100 + n)),
         prefix: 16,
@@ -70,13 +70,13 @@ fn addresses(count: u32) -> Vec<Address> {
     (0..count).map(one).collect()
 }
 
-fn add(netlink: &mut Netlink, all: &[Address]) {
+fn add(netlink: &mut Netlink, all: &[InterfaceAddress]) {
     for result in netlink.add_addresses(all, None) {
-        assert_eq!(result.unwrap(), Added::New);
+        assert_eq!(result.unwrap(), AddOutcome::New);
     }
 }
 
-fn remove(netlink: &mut Netlink, all: &[Address]) {
+fn remove(netlink: &mut Netlink, all: &[InterfaceAddress]) {
     for result in netlink.remove_addresses(all) {
         result.unwrap();
     }
@@ -117,7 +117,7 @@ fn announce_only(count: u32) -> Duration {
 }
 
 /// Returns the test addresses after removing them from the interface.
-fn absent(count: u32) -> Vec<Address> {
+fn absent(count: u32) -> Vec<InterfaceAddress> {
     let all = addresses(count);
     remove(&mut Netlink::open().unwrap(), &all);
     all

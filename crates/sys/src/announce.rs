@@ -14,7 +14,7 @@ const SEND_BUFFER: usize = 4 << 20;
 
 /// The kind of gratuitous ARP. Some hosts honour only one of the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum ArpKind {
     Request,
     Reply,
 }
@@ -52,8 +52,8 @@ impl Announcer {
     }
 
     /// Sends one announcement. `form` is ignored for IPv6.
-    pub fn announce_as(&self, ip: IpAddr, form: Form) -> io::Result<()> {
-        let operation = if form == Form::Request { frames::ARP_REQUEST } else { frames::ARP_REPLY };
+    pub fn announce_as(&self, ip: IpAddr, form: ArpKind) -> io::Result<()> {
+        let operation = if form == ArpKind::Request { frames::ARP_REQUEST } else { frames::ARP_REPLY };
         let (frame, to) = match ip {
             IpAddr::V4(ip) => (frames::gratuitous_arp(self.mac, ip, operation), &self.arp),
             IpAddr::V6(ip) => (frames::advertisement(self.mac, ip, self.router), &self.ipv6),
@@ -63,8 +63,8 @@ impl Announcer {
 
     /// Sends an ARP request and an ARP reply for IPv4, or one advertisement for IPv6.
     pub fn announce(&self, ip: IpAddr) -> io::Result<()> {
-        self.announce_as(ip, Form::Request)?;
-        if ip.is_ipv4() { self.announce_as(ip, Form::Reply) } else { Ok(()) }
+        self.announce_as(ip, ArpKind::Request)?;
+        if ip.is_ipv4() { self.announce_as(ip, ArpKind::Reply) } else { Ok(()) }
     }
 
     /// The hardware address that is announced.

@@ -21,7 +21,7 @@ struct WakeOnLan {
 ///
 /// # Errors
 /// Fails if the interface does not exist or permission is denied.
-pub fn wakes(interface: &str) -> io::Result<Option<bool>> {
+pub fn has_wake_on_lan(interface: &str) -> io::Result<Option<bool>> {
     let socket = std::net::UdpSocket::bind((std::net::Ipv4Addr::LOCALHOST, 0))?;
     let mut answer = WakeOnLan { command: ETHTOOL_GWOL, ..WakeOnLan::default() };
     // SAFETY: a struct of plain numbers, for which all zeros are a value.
@@ -45,9 +45,9 @@ pub fn wakes(interface: &str) -> io::Result<Option<bool>> {
 
 #[cfg(test)]
 #[test]
-fn what_has_no_card_wakes_nothing_and_what_is_not_there_is_an_error() {
+fn loopback_has_no_wake_on_lan_and_unknown_interface_fails() {
     #![allow(clippy::unwrap_used)]
-    assert_eq!(wakes("lo").unwrap(), None);
-    assert_eq!(wakes("no-such-card").unwrap_err().raw_os_error(), Some(libc::ENODEV));
-    assert_eq!(wakes("a-name-that-is-too-long").unwrap_err().kind(), io::ErrorKind::InvalidInput);
+    assert_eq!(has_wake_on_lan("lo").unwrap(), None);
+    assert_eq!(has_wake_on_lan("no-such-card").unwrap_err().raw_os_error(), Some(libc::ENODEV));
+    assert_eq!(has_wake_on_lan("a-name-that-is-too-long").unwrap_err().kind(), io::ErrorKind::InvalidInput);
 }

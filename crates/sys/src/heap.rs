@@ -19,17 +19,17 @@ static HEAP: Heap = Heap;
 
 thread_local! {
     // The standard library promises that this does not call the global allocator.
-    static CACHE: Cache = const { Cache { first: [const { Cell::new(None) }; CLASSES], bytes: Cell::new(0) } };
+    static CACHE: BlockCache = const { BlockCache { first: [const { Cell::new(None) }; CLASSES], bytes: Cell::new(0) } };
 }
 
 /// A size class. The index is below `CLASSES`.
 #[derive(Clone, Copy, PartialEq)]
-struct Class(usize);
+struct SizeClass(usize);
 
-impl Class {
-    fn of(layout: Layout) -> Option<Class> {
+impl SizeClass {
+    fn of(layout: Layout) -> Option<SizeClass> {
         let index = (layout.size() + HEADER - 1) / UNIT;
-        (index < CLASSES && layout.align() <= ALIGN).then_some(Class(index))
+        (index < CLASSES && layout.align() <= ALIGN).then_some(SizeClass(index))
     }
 
     fn layout(self) -> Layout {
@@ -39,18 +39,18 @@ impl Class {
 }
 
 /// A free block begins with the link to the next one of its class.
-type Link = Option<NonNull<u8>>;
+type FreeListLink = Option<NonNull<u8>>;
 
-struct Cache {
-    first: [Cell<Link>; CLASSES],
+struct BlockCache {
+    first: [Cell<FreeListLink>; CLASSES],
     bytes: Cell<usize>,
 }
 
-impl Cache {
-    fn take(&self, class: Class) -> Option<*mut u8> {
+impl BlockCache {
+    fn take(&self, class: SizeClass) -> Option<*mut u8> {
         let block = self.first[class.0].get()?;
         // SAFETY: the cache owns the block, and `keep` wrote a link into it.
-        self.first[class.0].set(unsafe { block.cast::<Link>().read() });
+        self.first[class.0].set(unsafe { block.cast::<FreeListLink>().read() });
         self.bytes.set(self.bytes.get() - class.layout().size());
         Some(block.as_ptr())
     }
@@ -59,21 +59,21 @@ impl Cache {
     ///
     /// # Safety
     /// `System` allocated the block with the layout of the class, and nothing uses it any more.
-    unsafe fn keep(&self, class: Class, block: *mut u8) -> bool {
+    unsafe fn keep(&self, class: SizeClass, block: *mut u8) -> bool {
         let bytes = self.bytes.get() + class.layout().size();
         if bytes > BUDGET {
             return false;
         }
         self.bytes.set(bytes);
         // SAFETY: the smallest class has the room and the alignment of a link.
-        unsafe { block.cast::<Link>().write(self.first[class.0].replace(NonNull::new(block))) };
+        unsafe { block.cast::<FreeListLink>().write(self.first[class.0].replace(NonNull::new(block))) };
         true
     }
 }
 
-impl Drop for Cache {
+impl Drop for BlockCache {
     fn drop(&mut self) {
-        for class in (0..CLASSES).map(Class) {
+        for class in (0..CLASSES).map(SizeClass) {
             while let Some(block) = self.take(class) {
                 // SAFETY: by the contract of `keep`.
                 unsafe { System.dealloc(block, class.layout()) };
@@ -88,24 +88,24 @@ struct Heap;
 // aligned as the one asked for, or else its own. A block leaves the cache before it is handed out.
 unsafe impl GlobalAlloc for Heap {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let class = Class::of(layout);
+        let class = SizeClass::of(layout);
         let cached = class.and_then(|class| CACHE.try_with(|cache| cache.take(class)).ok()?);
         // SAFETY: neither layout is empty.
-        cached.unwrap_or_else(|| unsafe { System.alloc(class.map_or(layout, Class::layout)) })
+        cached.unwrap_or_else(|| unsafe { System.alloc(class.map_or(layout, SizeClass::layout)) })
     }
 
     /// Large blocks are not written to, so that their pages stay out of memory until they are used.
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         // SAFETY: neither layout is empty.
-        unsafe { System.alloc_zeroed(Class::of(layout).map_or(layout, Class::layout)) }
+        unsafe { System.alloc_zeroed(SizeClass::of(layout).map_or(layout, SizeClass::layout)) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        let class = Class::of(layout);
+        let class = SizeClass::of(layout);
         // SAFETY: the caller gives up a block that was allocated with this layout, and so with this class.
         unsafe {
             if !class.is_some_and(|class| CACHE.try_with(|cache| cache.keep(class, block)) == Ok(true)) {
-                System.dealloc(block, class.map_or(layout, Class::layout));
+                System.dealloc(block, class.map_or(layout, SizeClass::layout));
             }
         }
     }
@@ -114,7 +114,7 @@ unsafe impl GlobalAlloc for Heap {
         // SAFETY: the caller promises a block of `layout` and a valid size. No more is copied than both blocks hold.
         unsafe {
             let wanted = Layout::from_size_align_unchecked(size, layout.align());
-            match (Class::of(layout), Class::of(wanted)) {
+            match (SizeClass::of(layout), SizeClass::of(wanted)) {
                 (None, None) => System.realloc(block, layout, size),
                 (old, new) if old == new => block,
                 _ => {

@@ -20,7 +20,7 @@ const BURST: usize = 64;
 
 /// A raw socket for echo requests with one ID. A kernel filter drops everything except replies with that ID.
 #[derive(Debug)]
-pub struct Echo {
+pub struct EchoSocket {
     socket: Socket,
     id: u16,
     /// The request being sent, or the last reply received.
@@ -29,30 +29,30 @@ pub struct Echo {
 
 /// An echo reply with our ID and a valid checksum. Its sender is not authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reply<'b> {
+pub struct EchoReply<'b> {
     pub from: Ipv4Addr,
     pub sequence: u16,
     pub payload: &'b [u8],
 }
 
-impl Echo {
+impl EchoSocket {
     /// Opens the socket for requests with this id.
     ///
     /// # Errors
     /// Fails without CAP_NET_RAW.
-    pub fn open(id: u16) -> io::Result<Echo> {
+    pub fn open(id: u16) -> io::Result<EchoSocket> {
         let socket = Socket::new(Domain::IPV4, Type::RAW.nonblocking().cloexec(), Some(Protocol::ICMPV4))
             .map_err(|e| io::Error::new(e.kind(), format!("{e}; run as root or give the process CAP_NET_RAW")))?;
         socket.attach_filter(&filter(id))?;
-        Ok(Echo { socket, id, buffer: Box::new([0; IP_HEADER_MAX + HEADER + PAYLOAD_MAX]) })
+        Ok(EchoSocket { socket, id, buffer: Box::new([0; IP_HEADER_MAX + HEADER + PAYLOAD_MAX]) })
     }
 
-    /// Like [`Echo::open`], bound to one local address.
+    /// Like [`EchoSocket::open`], bound to one local address.
     ///
     /// # Errors
-    /// As [`Echo::open`], or if `from` is not a local address.
-    pub fn open_at(id: u16, from: Ipv4Addr) -> io::Result<Echo> {
-        let echo = Echo::open(id)?;
+    /// As [`EchoSocket::open`], or if `from` is not a local address.
+    pub fn open_at(id: u16, from: Ipv4Addr) -> io::Result<EchoSocket> {
+        let echo = EchoSocket::open(id)?;
         echo.socket.bind(&SocketAddrV4::new(from, 0).into())?;
         Ok(echo)
     }
@@ -65,11 +65,11 @@ impl Echo {
         self.send_with(to, sequence, payload, 0)
     }
 
-    /// Like [`Echo::send`], for a host that has just replied. `MSG_CONFIRM` keeps the kernel from sending ARP requests
+    /// Like [`EchoSocket::send`], for a host that has just replied. `MSG_CONFIRM` keeps the kernel from sending ARP requests
     /// for it again.
     ///
     /// # Errors
-    /// As [`Echo::send`].
+    /// As [`EchoSocket::send`].
     pub fn send_again(&mut self, to: Ipv4Addr, sequence: u16, payload: &[u8]) -> io::Result<bool> {
         self.send_with(to, sequence, payload, libc::MSG_CONFIRM)
     }
@@ -98,7 +98,7 @@ impl Echo {
     ///
     /// # Errors
     /// Returns socket errors, after which the socket should be reopened.
-    pub fn receive(&mut self) -> io::Result<Option<Reply<'_>>> {
+    pub fn receive(&mut self) -> io::Result<Option<EchoReply<'_>>> {
         for _ in 0..BURST {
             let len = match (&self.socket).read(&mut self.buffer[..]) {
                 Ok(len) => len,
@@ -106,14 +106,18 @@ impl Echo {
                 Err(e) => return Err(e),
             };
             if let Some((from, sequence, start)) = self.buffer.get(..len).and_then(|packet| answer(packet, self.id)) {
-                return Ok(Some(Reply { from, sequence, payload: self.buffer.get(start..len).unwrap_or_default() }));
+                return Ok(Some(EchoReply {
+                    from,
+                    sequence,
+                    payload: self.buffer.get(start..len).unwrap_or_default(),
+                }));
             }
         }
         Ok(None)
     }
 }
 
-impl AsFd for Echo {
+impl AsFd for EchoSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

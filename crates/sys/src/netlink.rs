@@ -14,15 +14,15 @@ mod tables;
 mod watch;
 mod way;
 
-pub use address::{Added, Address, AddressOn, FOREVER, Removed};
+pub use address::{AddOutcome, AssignedAddress, FOREVER, InterfaceAddress, RemoveOutcome};
 pub use link::Interface;
-pub use sourced::Sourced;
-pub use tables::Tables;
-pub use watch::{KernelEvent, Watch, events};
-pub use way::Way;
+pub use sourced::SourceRoute;
+pub use tables::NftTables;
+pub use watch::{KernelEvent, NetlinkWatch, events};
+pub use way::NextHop;
 
 use rustix::io::Errno;
-use socket::{Body, Socket, Step};
+use socket::{NetlinkPayload, NetlinkRequest, NetlinkSocket};
 use std::collections::BTreeSet;
 use std::io;
 
@@ -33,7 +33,7 @@ const BATCH: usize = 100;
 /// Every call waits for the kernel's answer, which it gives at once.
 #[derive(Debug)]
 pub struct Netlink {
-    socket: Socket,
+    socket: NetlinkSocket,
     /// Interfaces that keep their secondary addresses when a primary one goes; see [`Netlink::remove_addresses`].
     promoting: BTreeSet<u32>,
 }
@@ -41,7 +41,7 @@ pub struct Netlink {
 impl Netlink {
     /// Opens a connection in the calling thread's network namespace.
     pub fn open() -> io::Result<Netlink> {
-        Ok(Netlink { socket: Socket::open(0)?, promoting: BTreeSet::new() })
+        Ok(Netlink { socket: NetlinkSocket::open(0)?, promoting: BTreeSet::new() })
     }
 
     /// All interfaces, by index.
@@ -49,14 +49,14 @@ impl Netlink {
         self.socket.dump(encode::GET_LINK, &encode::all_links(), encode::NEW_LINK, link::decode)
     }
 
-    /// Looks up an interface by name. Fails with `NotFound` if it does not exist.
+    /// Looks up an interface by name. Fails with `UnknownResource` if it does not exist.
     pub fn interface(&mut self, name: &str) -> io::Result<Interface> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {name}"));
         self.interfaces()?.into_iter().find(|i| i.name == name).ok_or_else(missing)
     }
 
     /// All addresses; on each interface the primary ones before their secondaries.
-    pub fn addresses(&mut self) -> io::Result<Vec<AddressOn>> {
+    pub fn addresses(&mut self) -> io::Result<Vec<AssignedAddress>> {
         self.socket.dump(encode::GET_ADDRESS, &encode::all_addresses(), encode::NEW_ADDRESS, address::decode)
     }
 
@@ -65,18 +65,22 @@ impl Netlink {
     ///
     /// With a lifetime (at least 1 s), the kernel removes a new address up to 1 s after it expires, unless
     /// [`Netlink::refresh_addresses`] renews it.
-    pub fn add_addresses(&mut self, addresses: &[Address], lifetime_s: Option<u32>) -> Vec<io::Result<Added>> {
+    pub fn add_addresses(
+        &mut self,
+        addresses: &[InterfaceAddress],
+        lifetime_s: Option<u32>,
+    ) -> Vec<io::Result<AddOutcome>> {
         self.keep_secondaries(addresses);
         let six = addresses.iter().filter(|address| address.ip.is_ipv6());
         // Ignore failures: without the temporary route, the address only becomes usable a moment later.
-        let _ = self.change(six.map(|address| route::until_the_kernels(address.ip, address.index)).collect());
+        let _ = self.change(six.map(|address| route::temporary_local_route(address.ip, address.index)).collect());
         let messages = addresses.iter().map(|address| encode::add(address, lifetime_s)).collect();
         self.change(messages).into_iter().map(address::added).collect()
     }
 
     /// Resets the lifetime of each address to `lifetime_s` (at least 1), and returns a result for each. A missing
     /// address is added again, so the caller must still be entitled to it.
-    pub fn refresh_addresses(&mut self, addresses: &[Address], lifetime_s: u32) -> Vec<io::Result<()>> {
+    pub fn refresh_addresses(&mut self, addresses: &[InterfaceAddress], lifetime_s: u32) -> Vec<io::Result<()>> {
         let messages = addresses.iter().map(|address| encode::refresh(address, lifetime_s)).collect();
         self.change(messages).into_iter().map(|result| result.map_err(io::Error::from)).collect()
     }
@@ -86,7 +90,7 @@ impl Netlink {
     /// By default the kernel removes all secondary addresses of a subnet along with the primary one. So this sets
     /// `promote_secondaries` first, over netlink in case /proc/sys is read-only. If that fails the removal proceeds,
     /// since a leftover address is worse than one that must be added again.
-    pub fn remove_addresses(&mut self, addresses: &[Address]) -> Vec<io::Result<Removed>> {
+    pub fn remove_addresses(&mut self, addresses: &[InterfaceAddress]) -> Vec<io::Result<RemoveOutcome>> {
         self.keep_secondaries(addresses);
         // Remove in reverse order, because each removal of a primary address triggers another promotion.
         let messages = addresses.iter().rev().map(encode::remove).collect();
@@ -101,7 +105,7 @@ impl Netlink {
         self.change_one(setting).map_err(io::Error::from)
     }
 
-    fn keep_secondaries(&mut self, addresses: &[Address]) {
+    fn keep_secondaries(&mut self, addresses: &[InterfaceAddress]) {
         let wanted: BTreeSet<u32> = addresses.iter().filter(|a| a.ip.is_ipv4()).map(|a| a.index).collect();
         for index in &wanted - &self.promoting {
             if self.change_one(encode::ipv4_setting(index, encode::PROMOTE_SECONDARIES, 1)).is_ok() {
@@ -111,15 +115,15 @@ impl Netlink {
     }
 
     /// Sends the messages, and gives the result of each.
-    fn change(&mut self, messages: Vec<Body>) -> Vec<Result<(), Errno>> {
+    fn change(&mut self, messages: Vec<NetlinkRequest>) -> Vec<Result<(), Errno>> {
         messages.chunks(BATCH).flat_map(|batch| self.change_batch(batch)).collect()
     }
 
-    fn change_one(&mut self, message: Body) -> Result<(), Errno> {
+    fn change_one(&mut self, message: NetlinkRequest) -> Result<(), Errno> {
         self.change_batch(&[message]).into_iter().collect()
     }
 
-    fn change_batch(&mut self, batch: &[Body]) -> Vec<Result<(), Errno>> {
+    fn change_batch(&mut self, batch: &[NetlinkRequest]) -> Vec<Result<(), Errno>> {
         let first = match self.socket.send_all(batch) {
             Ok(first) => first,
             Err(e) => return vec![Err(e); batch.len()],
@@ -129,7 +133,7 @@ impl Netlink {
         let (mut results, mut ended) = (vec![Ok(()); batch.len()], batch.is_empty());
         while !ended {
             let read = self.socket.read(|message| {
-                if let Step::Ack(result) = message.step {
+                if let NetlinkPayload::Ack(result) = message.step {
                     let at = message.sequence.wrapping_sub(first) as usize;
                     if let Some(slot) = results.get_mut(at) {
                         *slot = result;

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 /// A message to the service manager.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Notice<'a> {
+pub enum SystemdMessage<'a> {
     /// Start-up is complete.
     Ready,
     /// One line for `systemctl status`; line ends become blanks.
     Status(&'a str),
-    /// A keep-alive, to be sent at half the interval of [`Notifier::watchdog`].
+    /// A keep-alive, to be sent at half the interval of [`SystemdNotifier::watchdog`].
     Watchdog,
     /// Shutdown has begun.
     Stopping,
@@ -23,23 +23,23 @@ pub enum Notice<'a> {
 
 /// The service manager's socket.
 #[derive(Debug)]
-pub struct Notifier {
+pub struct SystemdNotifier {
     socket: UnixDatagram,
     to: SocketAddr,
 }
 
-impl Notifier {
+impl SystemdNotifier {
     /// Connects to `NOTIFY_SOCKET`, or returns `Ok(None)` if it is unset. Remove the variable from child processes
     /// (`Command::env_remove`), or they could report in our name.
-    pub fn from_environment() -> io::Result<Option<Notifier>> {
+    pub fn from_environment() -> io::Result<Option<SystemdNotifier>> {
         match std::env::var_os("NOTIFY_SOCKET") {
-            Some(address) if !address.is_empty() => Notifier::to(address.as_bytes()).map(Some),
+            Some(address) if !address.is_empty() => SystemdNotifier::to(address.as_bytes()).map(Some),
             _ => Ok(None),
         }
     }
 
     /// Connects to `address`, which is a path or `@` and an abstract socket name.
-    pub fn to(address: &[u8]) -> io::Result<Notifier> {
+    pub fn to(address: &[u8]) -> io::Result<SystemdNotifier> {
         let to = match address {
             [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
             [b'/', ..] => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(address))?,
@@ -51,16 +51,16 @@ impl Notifier {
         let socket = UnixDatagram::unbound()?;
         // A manager that hangs must not make us hang.
         socket.set_nonblocking(true)?;
-        Ok(Notifier { socket, to })
+        Ok(SystemdNotifier { socket, to })
     }
 
     /// Sends all messages in one datagram. Fails with `WouldBlock` if the manager's queue is full; retry later.
-    pub fn say(&self, notices: &[Notice<'_>]) -> io::Result<()> {
+    pub fn send(&self, notices: &[SystemdMessage<'_>]) -> io::Result<()> {
         let lines: Vec<String> = notices.iter().map(line).collect();
         self.socket.send_to_addr(lines.join("\n").as_bytes(), &self.to).map(|_| ())
     }
 
-    /// The time without a [`Notice::Watchdog`] after which the manager kills this process. `None` if its watchdog is
+    /// The time without a [`SystemdMessage::Watchdog`] after which the manager kills this process. `None` if its watchdog is
     /// off.
     pub fn watchdog() -> Option<Duration> {
         let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
@@ -69,13 +69,13 @@ impl Notifier {
     }
 }
 
-fn line(notice: &Notice<'_>) -> String {
+fn line(notice: &SystemdMessage<'_>) -> String {
     match notice {
-        Notice::Ready => "READY=1".to_owned(),
-        Notice::Status(text) => format!("STATUS={}", text.replace(['\n', '\r'], " ")),
-        Notice::Watchdog => "WATCHDOG=1".to_owned(),
-        Notice::Stopping => "STOPPING=1".to_owned(),
-        Notice::MainPid(pid) => format!("MAINPID={pid}"),
+        SystemdMessage::Ready => "READY=1".to_owned(),
+        SystemdMessage::Status(text) => format!("STATUS={}", text.replace(['\n', '\r'], " ")),
+        SystemdMessage::Watchdog => "WATCHDOG=1".to_owned(),
+        SystemdMessage::Stopping => "STOPPING=1".to_owned(),
+        SystemdMessage::MainPid(pid) => format!("MAINPID={pid}"),
     }
 }
 

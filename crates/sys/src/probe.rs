@@ -3,7 +3,7 @@
 mod filter;
 mod stand_in;
 
-pub use stand_in::StandIn;
+pub use stand_in::NdpProxy;
 
 use crate::announce::{ETH_P_ARP, ETH_P_IPV6, frames, link_address, packet_socket};
 use crate::netlink::Interface;
@@ -21,7 +21,7 @@ const FRAME: usize = 128;
 
 /// A non-blocking socket that sends and receives either ARP or neighbour discovery frames on one interface.
 #[derive(Debug)]
-pub struct Prober {
+pub struct NeighbourSocket {
     socket: Socket,
     mac: [u8; 6],
     to: SockAddr,
@@ -30,7 +30,7 @@ pub struct Prober {
 
 /// An ARP or neighbour discovery message from another host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Heard {
+pub struct ArpObservation {
     pub ip: IpAddr,
     /// The hardware address of the sender; never our own.
     pub mac: [u8; 6],
@@ -40,16 +40,16 @@ pub struct Heard {
     pub wants: Option<IpAddr>,
 }
 
-impl Prober {
+impl NeighbourSocket {
     /// Opens a prober for IPv4 or IPv6 on an interface. Needs CAP_NET_RAW.
     ///
     /// # Errors
     /// Fails if the interface is not Ethernet or the socket cannot be opened.
-    pub fn on(interface: &Interface, v6: bool) -> io::Result<Prober> {
+    pub fn on(interface: &Interface, v6: bool) -> io::Result<NeighbourSocket> {
         let (socket, mac) = packet_socket(interface, "probe addresses")?;
         let to = link_address(interface.index, if v6 { ETH_P_IPV6 } else { ETH_P_ARP })?;
         socket.bind(&to)?;
-        Ok(Prober { socket, mac, to, v6 })
+        Ok(NeighbourSocket { socket, mac, to, v6 })
     }
 
     /// Receives only claims to these addresses, so that a busy network does not keep waking the listener.
@@ -58,7 +58,7 @@ impl Prober {
     ///
     /// # Errors
     /// Fails if the kernel rejects the filter. The socket is then unchanged.
-    pub fn hear_only(&self, ips: &BTreeSet<IpAddr>) -> io::Result<()> {
+    pub fn filter_claims(&self, ips: &BTreeSet<IpAddr>) -> io::Result<()> {
         self.socket.attach_filter(&filter::claims(self.v6, ips))
     }
 
@@ -66,7 +66,7 @@ impl Prober {
     ///
     /// # Errors
     /// The kernel refuses the filter.
-    pub fn hear_only_requests_from(&self, sender: IpAddr) -> io::Result<()> {
+    pub fn filter_requests_from(&self, sender: IpAddr) -> io::Result<()> {
         self.socket.attach_filter(&filter::requests_from(sender))
     }
 
@@ -74,7 +74,7 @@ impl Prober {
     /// neighbours by unicast, and those requests are left out.
     ///
     /// # Errors
-    /// As [`Prober::heard`].
+    /// As [`NeighbourSocket::receive`].
     pub fn broadcast_requests(&self, sender: IpAddr) -> io::Result<Vec<IpAddr>> {
         let mut wanted = Vec::new();
         self.read(|frame| {
@@ -92,22 +92,22 @@ impl Prober {
     ///
     /// # Errors
     /// The interface is gone or down.
-    pub fn ask(&self, ip: IpAddr, from: Option<IpAddr>) -> io::Result<bool> {
+    pub fn probe(&self, ip: IpAddr, from: Option<IpAddr>) -> io::Result<bool> {
         self.send(ip, from, false)
     }
 
-    /// Like [`Prober::ask`], but an IPv4 probe signals the intent to take the address even if it has a source address.
+    /// Like [`NeighbourSocket::probe`], but an IPv4 probe signals the intent to take the address even if it has a source address.
     ///
     /// # Errors
-    /// As [`Prober::ask`].
-    pub fn ask_to_take(&self, ip: IpAddr, from: Option<IpAddr>) -> io::Result<bool> {
+    /// As [`NeighbourSocket::probe`].
+    pub fn probe_for_takeover(&self, ip: IpAddr, from: Option<IpAddr>) -> io::Result<bool> {
         self.send(ip, from, true)
     }
 
     fn send(&self, ip: IpAddr, from: Option<IpAddr>, takes: bool) -> io::Result<bool> {
         let frame = match (ip, from) {
-            (IpAddr::V4(ip), None) if !self.v6 => frames::arp_question(self.mac, Ipv4Addr::UNSPECIFIED, ip, takes),
-            (IpAddr::V4(ip), Some(IpAddr::V4(from))) if !self.v6 => frames::arp_question(self.mac, from, ip, takes),
+            (IpAddr::V4(ip), None) if !self.v6 => frames::arp_request(self.mac, Ipv4Addr::UNSPECIFIED, ip, takes),
+            (IpAddr::V4(ip), Some(IpAddr::V4(from))) if !self.v6 => frames::arp_request(self.mac, from, ip, takes),
             (IpAddr::V6(ip), None) if self.v6 => frames::solicitation(self.mac, Ipv6Addr::UNSPECIFIED, ip),
             (IpAddr::V6(ip), Some(IpAddr::V6(from))) if self.v6 => frames::solicitation(self.mac, from, ip),
             _ => return Err(io::ErrorKind::InvalidInput.into()),
@@ -123,7 +123,7 @@ impl Prober {
     ///
     /// # Errors
     /// Returns socket errors. Messages already read in this call are then lost.
-    pub fn heard(&self) -> io::Result<Vec<Heard>> {
+    pub fn receive(&self) -> io::Result<Vec<ArpObservation>> {
         let mut all = Vec::new();
         self.read(|frame| {
             let said = if self.v6 { of_icmp(frame) } else { of_arp(frame) };
@@ -146,7 +146,7 @@ impl Prober {
 }
 
 /// The descriptor is readable when a frame has arrived.
-impl AsFd for Prober {
+impl AsFd for NeighbourSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -154,7 +154,7 @@ impl AsFd for Prober {
 
 /// Parses an ARP frame. A sender address is a claim to that address. A request without one, or with Systole's marker,
 /// is a probe for its target.
-fn of_arp(frame: &[u8]) -> Option<Heard> {
+fn of_arp(frame: &[u8]) -> Option<ArpObservation> {
     let arp = frame.get(14..42)?;
     // Ethernet, IPv4, lengths 6 and 4, request or reply.
     let operation = arp.strip_prefix(&[0, 1, 8, 0, 6, 4, 0])?.first()?;
@@ -164,32 +164,32 @@ fn of_arp(frame: &[u8]) -> Option<Heard> {
     let mac = *arp.get(8..)?.first_chunk::<6>()?;
     let sender = Ipv4Addr::from(*arp.get(14..)?.first_chunk::<4>()?);
     let target = Ipv4Addr::from(*arp.get(24..)?.first_chunk::<4>()?);
-    let asks =
-        sender.is_unspecified() || *operation == frames::ARP_REQUEST && arp.get(18..)?.starts_with(&frames::TAKES);
+    let asks = sender.is_unspecified()
+        || *operation == frames::ARP_REQUEST && arp.get(18..)?.starts_with(&frames::TAKEOVER_MARKER);
     // A request for the sender's own address is a gratuitous ARP, not a lookup.
     let wants = (*operation == frames::ARP_REQUEST && sender != target).then_some(target.into());
-    Some(Heard { ip: IpAddr::V4(if asks { target } else { sender }), mac, asks, wants })
+    Some(ArpObservation { ip: IpAddr::V4(if asks { target } else { sender }), mac, asks, wants })
 }
 
 /// Parses a neighbour discovery frame. An advertisement claims its target. A solicitation claims its source address or,
 /// without one, is a probe for its target.
-fn of_icmp(frame: &[u8]) -> Option<Heard> {
-    let Neighbour { mac, sender, target, asks } = neighbour(frame)?;
+fn of_icmp(frame: &[u8]) -> Option<ArpObservation> {
+    let NdpMessage { mac, sender, target, asks } = neighbour(frame)?;
     let wants = asks.then_some(target.into());
     let asks = asks && sender.is_unspecified();
     let ip = if wants.is_none() || asks { target } else { sender };
-    Some(Heard { ip: ip.into(), mac, asks, wants })
+    Some(ArpObservation { ip: ip.into(), mac, asks, wants })
 }
 
 /// A parsed neighbour solicitation or advertisement.
-struct Neighbour {
+struct NdpMessage {
     mac: [u8; 6],
     sender: Ipv6Addr,
     target: Ipv6Addr,
     asks: bool,
 }
 
-fn neighbour(frame: &[u8]) -> Option<Neighbour> {
+fn neighbour(frame: &[u8]) -> Option<NdpMessage> {
     let mac = *frame.get(6..)?.first_chunk::<6>()?;
     let (header, icmp) = frame.get(14..)?.split_at_checked(40)?;
     // A router would have lowered the hop limit.
@@ -203,7 +203,7 @@ fn neighbour(frame: &[u8]) -> Option<Neighbour> {
         frames::NEIGHBOUR_SOLICITATION => true,
         _ => return None,
     };
-    Some(Neighbour { mac, sender, target, asks })
+    Some(NdpMessage { mac, sender, target, asks })
 }
 
 fn is_full(e: &io::Error) -> bool {

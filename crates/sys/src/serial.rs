@@ -4,10 +4,10 @@ mod lock;
 mod power;
 mod reader;
 
-use lock::Lock;
+use lock::SerialLock;
 pub use lock::users;
-pub use power::Signals;
-use reader::Incoming;
+pub use power::ModemSignals;
+use reader::SerialInput;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use rustix::termios::{
@@ -26,11 +26,11 @@ pub const BAUDS: [u32; 7] = [9600, 19200, 38400, 57600, 115_200, 230_400, 460_80
 pub struct SerialLink {
     fd: OwnedFd,
     /// The bytes received by the reader thread, which can be read without blocking.
-    incoming: Incoming,
+    incoming: SerialInput,
     path: PathBuf,
     baud: u32,
     /// `None` where there is no lock directory to write to.
-    lock: Option<Lock>,
+    lock: Option<SerialLock>,
 }
 
 impl SerialLink {
@@ -47,14 +47,14 @@ impl SerialLink {
             let text = format!("unsupported baud rate {baud}; use one of {BAUDS:?}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
-        let lock = Lock::take(path, lock_dirs)?;
+        let lock = SerialLock::take(path, lock_dirs)?;
         SerialLink::begin(path.to_owned(), baud, lock, false)
     }
 
-    fn begin(path: PathBuf, baud: u32, lock: Option<Lock>, again: bool) -> io::Result<SerialLink> {
-        let in_words = |e: io::Error| in_words(&path, &e);
+    fn begin(path: PathBuf, baud: u32, lock: Option<SerialLock>, again: bool) -> io::Result<SerialLink> {
+        let in_words = |e: io::Error| explain_error(&path, &e);
         let fd = open(&path, OFlags::RDWR).map_err(in_words)?;
-        settle(&fd, baud).map_err(in_words)?;
+        configure(&fd, baud).map_err(in_words)?;
         tcflush(&fd, QueueSelector::IOFlush).map_err(|e| in_words(e.into()))?;
         let incoming = reader::start(fd.try_clone()?, again)?;
         Ok(SerialLink { fd, incoming, path, baud, lock })
@@ -145,8 +145,8 @@ impl AsFd for SerialLink {
 ///
 /// # Errors
 /// Fails with advice for the operator if the port cannot be opened.
-pub fn look(path: &Path) -> io::Result<Option<Signals>> {
-    open(path, OFlags::RDONLY).and_then(|line| power::signals(&line)).map_err(|e| in_words(path, &e))
+pub fn modem_signals(path: &Path) -> io::Result<Option<ModemSignals>> {
+    open(path, OFlags::RDONLY).and_then(|line| power::signals(&line)).map_err(|e| explain_error(path, &e))
 }
 
 fn open(path: &Path, how: OFlags) -> io::Result<OwnedFd> {
@@ -154,7 +154,7 @@ fn open(path: &Path, how: OFlags) -> io::Result<OwnedFd> {
     Ok(rustix::fs::open(path, flags, Mode::empty())?)
 }
 
-fn settle(fd: &OwnedFd, baud: u32) -> io::Result<()> {
+fn configure(fd: &OwnedFd, baud: u32) -> io::Result<()> {
     let mut line = tcgetattr(fd)?;
     make_raw(&mut line, baud)?;
     match tcsetattr(fd, OptionalActions::Now, &line) {
@@ -180,7 +180,7 @@ fn make_raw(line: &mut Termios, baud: u32) -> io::Result<()> {
     Ok(line.set_speed(baud)?)
 }
 
-fn in_words(path: &Path, e: &io::Error) -> io::Error {
+fn explain_error(path: &Path, e: &io::Error) -> io::Error {
     let cure = match e.raw_os_error() {
         Some(libc::ENOENT) => "there is no such device; check that the adapter is plugged in",
         Some(libc::EACCES | libc::EPERM) => "run as root or join the group dialout",

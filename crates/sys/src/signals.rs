@@ -73,7 +73,7 @@ impl Signal {
 /// A handler writes each signal to a pipe. signalfd would need the signals blocked, and `std::process::Command` passes
 /// the mask on, so every service that we start would ignore TERM. Handlers are reset by exec.
 #[derive(Debug)]
-pub struct Signals {
+pub struct SignalPipe {
     reader: OwnedFd,
     /// Kept open as long as the handler may write to it.
     _writer: OwnedFd,
@@ -82,18 +82,18 @@ pub struct Signals {
 /// The descriptor that the handler writes to, or -1 if there is no reader.
 static WRITER: AtomicI32 = AtomicI32::new(-1);
 
-impl Signals {
+impl SignalPipe {
     /// Catches `signals` from now on (also when the parent had blocked or ignored them). Programs started later find
     /// every signal unblocked and with its usual effect. Errors when somebody in this process already listens, and for
     /// KILL and STOP, which nobody can catch.
-    pub fn open(signals: &[Signal]) -> io::Result<Signals> {
+    pub fn open(signals: &[Signal]) -> io::Result<SignalPipe> {
         let (reader, writer) = rustix::pipe::pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
         if WRITER.compare_exchange(-1, writer.as_raw_fd(), Ordering::SeqCst, Ordering::SeqCst).is_err() {
             let text = "signals are already read elsewhere in this process";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
         }
         // Build the value first, so that an error below drops it and detaches the handler.
-        let opened = Signals { reader, _writer: writer };
+        let opened = SignalPipe { reader, _writer: writer };
         for signal in signals {
             catch(signal.number())?;
         }
@@ -119,7 +119,7 @@ impl Signals {
     }
 }
 
-impl Drop for Signals {
+impl Drop for SignalPipe {
     /// The signals stay caught, and are without effect.
     fn drop(&mut self) {
         WRITER.store(-1, Ordering::SeqCst);
@@ -170,7 +170,7 @@ fn unblock(signals: &[Signal]) -> io::Result<()> {
     if failed == 0 { Ok(()) } else { Err(io::Error::from_raw_os_error(failed)) }
 }
 
-impl AsFd for Signals {
+impl AsFd for SignalPipe {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.reader.as_fd()
     }

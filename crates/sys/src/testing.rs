@@ -31,13 +31,13 @@ type Job = Box<dyn FnOnce() + Send>;
 
 /// A simulated second host: a thread that runs jobs in its own network namespace until dropped.
 #[derive(Debug)]
-pub(crate) struct Machine {
+pub(crate) struct NamespaceHost {
     jobs: Sender<Job>,
     thread: u32,
 }
 
-impl Machine {
-    pub fn start() -> Machine {
+impl NamespaceHost {
+    pub fn start() -> NamespaceHost {
         let (jobs, todo) = channel::<Job>();
         let (tell, told) = channel();
         std::thread::spawn(move || {
@@ -46,7 +46,7 @@ impl Machine {
                 todo.into_iter().for_each(|job| job());
             });
         });
-        Machine { jobs, thread: told.recv().expect("the second machine did not start") }
+        NamespaceHost { jobs, thread: told.recv().expect("the second machine did not start") }
     }
 
     /// Runs `job` on this host and returns its result. Sockets that it opens belong to the host's namespace.
@@ -59,8 +59,8 @@ impl Machine {
 
 /// Creates a second host behind a veth pair. The local end `left` has 10.9.0.1/24 and fd09::1/64; the addresses of
 /// `right` end in 2.
-pub(crate) fn cable() -> Machine {
-    let machine = Machine::start();
+pub(crate) fn cable() -> NamespaceHost {
+    let machine = NamespaceHost::start();
     ip("link set lo up");
     ip("link add left type veth peer name right");
     ip(&format!("link set right netns {}", machine.thread));
@@ -76,7 +76,7 @@ pub(crate) fn cable() -> Machine {
 }
 
 /// Waits until both ends of the cable are up. Until then the kernel drops what is sent, and says nothing.
-pub(crate) fn await_carrier(other: &Machine) {
+pub(crate) fn await_carrier(other: &NamespaceHost) {
     let passes = |name: &str| until(|| ip(&format!("-o link show {name}")).contains("state UP"));
     other.run(move || passes("right"));
     passes("left");

@@ -6,8 +6,8 @@ mod open;
 mod receive;
 mod refusals;
 
-pub use batch::Batch;
-pub use caller::Caller;
+pub use batch::DatagramBatch;
+pub use caller::UdpClient;
 pub use refusals::OpenPort;
 
 use crate::wait;
@@ -18,7 +18,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 /// One datagram that arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Received {
+pub struct DatagramInfo {
     /// The kernel's arrival time, on CLOCK_MONOTONIC ([`wait::monotonic_ns`]).
     pub at_ns: u64,
     pub from: SocketAddr,
@@ -32,7 +32,7 @@ pub struct Received {
 #[derive(Debug)]
 pub struct UdpLink {
     /// `None` for a unicast link that shares another one's socket.
-    receiver: Option<receive::Receiver>,
+    receiver: Option<receive::TimestampedSocket>,
     sender: socket2::Socket,
     to: SocketAddr,
     /// Whether ICMP errors are collected, which is so for a unicast link to another host.
@@ -44,7 +44,8 @@ impl UdpLink {
     /// addresses in `services` can move away. Our own broadcasts are filtered out to avoid needless wake-ups.
     pub fn bcast(device: &str, port: u16, services: &[IpAddr]) -> io::Result<UdpLink> {
         let to = SocketAddr::from((open::broadcast_address(device, services)?, port));
-        let receiver = open::receiver(device, SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), open::Share::Address)?;
+        let receiver =
+            open::receiver(device, SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)), open::PortSharing::Address)?;
         receiver.attach_filter(&receive::from_others())?;
         let sender = open::sender(device, to)?;
         sender.set_broadcast(true)?;
@@ -56,7 +57,7 @@ impl UdpLink {
     pub fn mcast(device: &str, group: Ipv4Addr, port: u16, ttl: u8, loopback: bool) -> io::Result<UdpLink> {
         let to = SocketAddr::from((group, port));
         let index = open::index(device)?;
-        let receiver = open::receiver(device, to, open::Share::Address)?;
+        let receiver = open::receiver(device, to, open::PortSharing::Address)?;
         open::join_v4(&receiver, group, index)?;
         let sender = open::sender(device, to)?;
         open::send_multicast_v4(&sender, index, ttl, loopback)?;
@@ -67,7 +68,7 @@ impl UdpLink {
     pub fn mcast6(device: &str, group: Ipv6Addr, port: u16, ttl: u8, loopback: bool) -> io::Result<UdpLink> {
         let index = open::index(device)?;
         let to = SocketAddr::V6(SocketAddrV6::new(group, port, 0, index));
-        let receiver = open::receiver(device, to, open::Share::Address)?;
+        let receiver = open::receiver(device, to, open::PortSharing::Address)?;
         receiver.join_multicast_v6(&group, index)?;
         let sender = open::sender(device, to)?;
         sender.set_multicast_if_v6(index)?;
@@ -92,7 +93,7 @@ impl UdpLink {
     }
 
     /// Closes the receiving socket, for a second unicast peer on the same device and port. All datagrams then arrive on
-    /// the first link; match [`Received::from`] with [`UdpLink::peer`] to tell them apart.
+    /// the first link; match [`DatagramInfo::from`] with [`UdpLink::peer`] to tell them apart.
     #[must_use]
     pub fn sending_only(self) -> UdpLink {
         UdpLink { receiver: None, ..self }
@@ -103,7 +104,7 @@ impl UdpLink {
     ///
     /// # Errors
     /// Fails if the socket cannot be duplicated.
-    pub fn joining_anew(&self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + 'static> {
+    pub fn rejoin_task(&self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + 'static> {
         let socket = socket2::Socket::from(self.as_fd().try_clone_to_owned()?);
         let (group, device) = (self.to.ip(), socket.device()?);
         Ok(move || {
@@ -127,7 +128,7 @@ impl UdpLink {
 
     /// Calls `each` for up to one batch of waiting datagrams. Returns true if the batch was full, so more may be
     /// waiting.
-    pub fn receive(&mut self, batch: &mut Batch, each: impl FnMut(&[u8], Received)) -> io::Result<bool> {
+    pub fn receive(&mut self, batch: &mut DatagramBatch, each: impl FnMut(&[u8], DatagramInfo)) -> io::Result<bool> {
         self.receiver.as_mut().map_or(Ok(false), |r| r.receive(batch, each))
     }
 
@@ -151,14 +152,14 @@ impl UdpLink {
     }
 
     fn new(receiver: socket2::Socket, sender: socket2::Socket, to: SocketAddr) -> UdpLink {
-        let receiver = Some(receive::Receiver::new(receiver, wait::wall_ns(), wait::monotonic_ns()));
+        let receiver = Some(receive::TimestampedSocket::new(receiver, wait::wall_ns(), wait::monotonic_ns()));
         UdpLink { receiver, sender, to, refusals: false }
     }
 
     fn unicast(device: &str, to: SocketAddr, any: SocketAddr) -> io::Result<UdpLink> {
-        let receiver = open::receiver(device, any, open::Share::AddressAndPort)?;
+        let receiver = open::receiver(device, any, open::PortSharing::AddressAndPort)?;
         let sender = open::sender(device, to)?;
-        let refusals = refusals::ask_for(&sender, to)?;
+        let refusals = refusals::enable_error_queue(&sender, to)?;
         Ok(UdpLink { refusals, ..UdpLink::new(receiver, sender, to) })
     }
 }

@@ -42,12 +42,12 @@ fn timespec(ns: u64) -> Timespec {
 
 /// A timerfd with absolute deadlines on CLOCK_MONOTONIC. It is readable from the deadline until it is armed again.
 #[derive(Debug)]
-pub struct Timer(OwnedFd);
+pub struct TimerFd(OwnedFd);
 
-impl Timer {
+impl TimerFd {
     /// A timer that is not armed.
-    pub fn new() -> io::Result<Timer> {
-        Ok(Timer(timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?))
+    pub fn new() -> io::Result<TimerFd> {
+        Ok(TimerFd(timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?))
     }
 
     /// Fires at `at_ns` ([`monotonic_ns`]); a moment in the past fires at once. Replaces the moment set before.
@@ -59,14 +59,14 @@ impl Timer {
     }
 }
 
-impl AsFd for Timer {
+impl AsFd for TimerFd {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }
 
 /// Waits until one of `fds` is ready or the timeout expires, and returns how many are ready. An interrupting signal
-/// returns 0. A [`Timer`] among `fds` is more precise than `timeout`.
+/// returns 0. A [`TimerFd`] among `fds` is more precise than `timeout`.
 pub fn poll(fds: &mut [PollFd<'_>], timeout: Option<Duration>) -> io::Result<usize> {
     let timeout = timeout.map(|d| timespec(u64::try_from(d.as_nanos()).unwrap_or(u64::MAX)));
     match rustix::event::poll(fds, timeout.as_ref()) {

@@ -4,7 +4,7 @@ mod driver;
 mod look;
 
 pub use driver::{can_be_loaded, load};
-pub use look::look;
+pub use look::inspect;
 
 use rustix::fs::OFlags;
 use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};
@@ -17,13 +17,13 @@ use thiserror::Error;
 
 /// `struct watchdog_info` of linux/watchdog.h.
 #[repr(C)]
-struct Support {
+struct WatchdogInfo {
     options: u32,
     firmware: u32,
     identity: [u8; 32],
 }
 
-const GET_SUPPORT: Opcode = opcode::read::<Support>(b'W', 0);
+const GET_SUPPORT: Opcode = opcode::read::<WatchdogInfo>(b'W', 0);
 const SET_TIMEOUT: Opcode = opcode::read_write::<i32>(b'W', 6);
 const GET_TIMEOUT: Opcode = opcode::read::<i32>(b'W', 7);
 /// `WDIOF_MAGICCLOSE`: the watchdog keeps running after a close unless `V` was written first.
@@ -31,7 +31,7 @@ const MAGIC_CLOSE: u32 = 0x0100;
 
 /// A problem with the configured watchdog device. Each message is meant to follow the device's path.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Flaw {
+pub enum WatchdogProblem {
     #[error("does not exist, so this node will not reboot if it hangs")]
     Missing,
     #[error("is not a watchdog device, so this node will not reboot if it hangs")]
@@ -53,25 +53,27 @@ pub enum Flaw {
     NoMagicClose,
 }
 
-impl Flaw {
+impl WatchdogProblem {
     /// Advice on how to fix the problem.
-    pub fn cure(&self) -> &'static str {
+    pub fn advice(&self) -> &'static str {
         match self {
-            Flaw::Missing => {
+            WatchdogProblem::Missing => {
                 "this kernel has no softdog module; load the hardware watchdog's driver, and list it in \
                  /etc/modules-load.d so that it loads at boot"
             }
-            Flaw::Other | Flaw::Pipe => "use the kernel's watchdog device: watchdog /dev/watchdog",
-            Flaw::Systemd => {
+            WatchdogProblem::Other | WatchdogProblem::Pipe => {
+                "use the kernel's watchdog device: watchdog /dev/watchdog"
+            }
+            WatchdogProblem::Systemd => {
                 "remove the watchdog line from ha.cf, or set RuntimeWatchdogSec=off in /etc/systemd/system.conf"
             }
-            Flaw::Busy(_) => "stop that program, or remove the watchdog line from ha.cf",
-            Flaw::Refused(_) => "run systoled as root, or remove the watchdog line from ha.cf",
-            Flaw::NoWayOut => {
+            WatchdogProblem::Busy(_) => "stop that program, or remove the watchdog line from ha.cf",
+            WatchdogProblem::Refused(_) => "run systoled as root, or remove the watchdog line from ha.cf",
+            WatchdogProblem::NoWayOut => {
                 "load the driver with nowayout=0 (options DRIVER nowayout=0 in /etc/modprobe.d), or remove the \
                  watchdog line from ha.cf"
             }
-            Flaw::NoMagicClose => {
+            WatchdogProblem::NoMagicClose => {
                 "no action is required; to cover crashes too, use a driver with magic close, such as softdog"
             }
         }
@@ -80,30 +82,30 @@ impl Flaw {
 
 /// An open device: the machine restarts when it is not fed within its timeout.
 #[derive(Debug)]
-pub struct Watchdog {
+pub struct WatchdogDevice {
     file: File,
     timeout: Duration,
 }
 
-impl Watchdog {
+impl WatchdogDevice {
     /// Opens and starts the watchdog, with the given timeout if the driver accepts it. A named pipe is accepted for
     /// testing: its reader sees the keep-alives.
     ///
     /// # Errors
     /// Returns the problem with the device. The watchdog is then not running.
-    pub fn open(path: &Path, timeout: Duration) -> Result<Watchdog, Flaw> {
+    pub fn open(path: &Path, timeout: Duration) -> Result<WatchdogDevice, WatchdogProblem> {
         let kind = path.metadata().map_err(|error| refused(path, &error))?.file_type();
         // Writing keep-alives to a disk or a regular file would corrupt it.
         if !kind.is_char_device() && !kind.is_fifo() {
-            return Err(Flaw::Other);
+            return Err(WatchdogProblem::Other);
         }
         let flags = OFlags::NONBLOCK.bits().cast_signed();
         let file = OpenOptions::new().write(true).custom_flags(flags).open(path).map_err(|e| refused(path, &e))?;
         if kind.is_fifo() {
-            return Ok(Watchdog { file, timeout });
+            return Ok(WatchdogDevice { file, timeout });
         }
         // SAFETY: the number belongs to this type, which is plain integers.
-        unsafe { ioctl(&file, Getter::<GET_SUPPORT, Support>::new()) }.map_err(|_| Flaw::Other)?;
+        unsafe { ioctl(&file, Getter::<GET_SUPPORT, WatchdogInfo>::new()) }.map_err(|_| WatchdogProblem::Other)?;
         let mut seconds = i32::try_from(timeout.as_secs()).unwrap_or(i32::MAX);
         // SAFETY: the number belongs to an int, which the driver reads and sets.
         let set = unsafe { ioctl(&file, Updater::<SET_TIMEOUT, i32>::new(&mut seconds)) };
@@ -111,7 +113,7 @@ impl Watchdog {
             // SAFETY: the number belongs to an int, which the driver sets.
             seconds = unsafe { ioctl(&file, Getter::<GET_TIMEOUT, i32>::new()) }.unwrap_or(seconds);
         }
-        Ok(Watchdog { file, timeout: Duration::from_secs(u64::try_from(seconds).unwrap_or_default().max(1)) })
+        Ok(WatchdogDevice { file, timeout: Duration::from_secs(u64::try_from(seconds).unwrap_or_default().max(1)) })
     }
 
     /// The effective timeout, which may differ from the requested one.
@@ -136,15 +138,15 @@ impl Watchdog {
     }
 }
 
-fn refused(path: &Path, error: &io::Error) -> Flaw {
+fn refused(path: &Path, error: &io::Error) -> WatchdogProblem {
     match error.kind() {
-        ErrorKind::NotFound => Flaw::Missing,
+        ErrorKind::NotFound => WatchdogProblem::Missing,
         // The device node exists, but its driver is not loaded.
-        _ if matches!(error.raw_os_error(), Some(libc::ENODEV | libc::ENXIO)) => Flaw::Missing,
-        ErrorKind::ResourceBusy => look(path)
-            .filter(|flaw| matches!(flaw, Flaw::Systemd | Flaw::Busy(_)))
-            .unwrap_or_else(|| Flaw::Busy("another program".into())),
-        _ => Flaw::Refused(error.to_string()),
+        _ if matches!(error.raw_os_error(), Some(libc::ENODEV | libc::ENXIO)) => WatchdogProblem::Missing,
+        ErrorKind::ResourceBusy => inspect(path)
+            .filter(|flaw| matches!(flaw, WatchdogProblem::Systemd | WatchdogProblem::Busy(_)))
+            .unwrap_or_else(|| WatchdogProblem::Busy("another program".into())),
+        _ => WatchdogProblem::Refused(error.to_string()),
     }
 }
 

@@ -10,12 +10,12 @@ use anyhow::{Context, Result, bail};
 use comparison::{FailoverOptions, failover};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use systole_lab::{Interrupted, Stop};
+use systole_lab::{Interrupted, StopSignal};
 
 const USAGE: &str = "usage: failover (short | whole) [report] [runs=N] [into=DIRECTORY] [program=FILE] [PRODUCT | PROFILE | SCENARIO]...";
 
 fn main() -> ExitCode {
-    match options().and_then(|options| failover(&options, &Stop::on_signals()?)) {
+    match options().and_then(|options| failover(&options, &StopSignal::on_signals()?)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => {
             eprintln!("failover: some runs failed; repeat the command to retry them");

@@ -37,9 +37,9 @@ mod verdict;
 use anyhow::Result;
 use figures::Figures;
 use std::process::ExitCode;
-use systole_lab::{Interrupted, Stop};
+use systole_lab::{Interrupted, StopSignal};
 
-type Chapter = fn(&Stop, &mut Figures) -> Result<()>;
+type Chapter = fn(&StopSignal, &mut Figures) -> Result<()>;
 
 const CHAPTERS: [(&str, Chapter); 7] = [
     ("verdict", verdict::measure),
@@ -54,7 +54,7 @@ const CHAPTERS: [(&str, Chapter); 7] = [
 fn main() -> ExitCode {
     // cargo bench adds --bench; what is left are names of chapters.
     let wanted: Vec<String> = std::env::args().skip(1).filter(|word| !word.starts_with("--")).collect();
-    let stop = match Stop::on_signals() {
+    let stop = match StopSignal::on_signals() {
         Ok(stop) => stop,
         Err(error) => {
             eprintln!("pair: {error:#}");

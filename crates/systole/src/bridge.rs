@@ -4,13 +4,14 @@ use crate::protocol::{Finding, FindingKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use systole_config::{Configuration, LogTarget, Protection};
-use systole_core::observer::Periods;
-use systole_core::record::Entry;
-use systole_core::right::{Record, Steer};
+use systole_config::{Configuration, KeySummary, LogTarget};
+use systole_core::observer::SavedPeriods;
+use systole_core::record::RecordingEntry;
+use systole_core::right::{GrantRecord, ReplicaInstruction};
 use systole_core::{
-    Agreed, Answer, AskId, Body, ChallengeStep, Condition, Creation, Decision, Event, Generation, GroupId, Input, Job,
-    LinkName, Message, NodeName, Observed, Pause, Sequence, Uuid,
+    ChallengeStep, ClusterResponse, Event, Generation, GroupCondition, GroupDecision, GroupId, Input, Job, LinkName,
+    MaintenanceRecord, Message, MessageBody, NewStoreEntry, NodeName, ObservedGaps, QuorumRecord, RequestId, Sequence,
+    Uuid,
 };
 
 /// The maximum length of a line. The status of a cluster with a thousand groups stays well below it.
@@ -21,8 +22,9 @@ pub const LINE_MAX: usize = 1 << 20;
 #[serde(rename_all = "snake_case")]
 pub enum ToHands {
     /// The configuration. Always the first message.
-    Begin(Box<Begin>),
-    Errand(Errand),
+    Begin(Box<StartupMessage>),
+    #[serde(rename = "errand")]
+    GroupRequest(GroupRequest),
     /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `Reply::Examined`.
     Examine {
         node: NodeName,
@@ -36,22 +38,25 @@ pub enum ToHands {
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
     },
-    /// Run the host probe on these addresses until the next such message. Each change yields a `Reply::Pulse`.
-    Pulse {
+    /// Run the host probe on these addresses until the next such message. Each change yields a `Reply::HostProbe`.
+    #[serde(rename = "pulse")]
+    HostProbe {
         node: NodeName,
         links: Vec<LinkName>,
         addresses: Vec<IpAddr>,
     },
-    /// Read or renew the lease in the witness store. The response is `Reply::Folder`.
-    Folder {
-        create: Option<Creation>,
+    /// Read or renew the lease in the witness store. The response is `Reply::WitnessLease`.
+    #[serde(rename = "folder")]
+    WitnessLease {
+        create: Option<NewStoreEntry>,
     },
     /// Write a challenge to the witness store, or verify one. The response is `Reply::Challenged`.
     Challenge {
         step: ChallengeStep,
     },
-    /// Request a write grant from the witness store. The response is `Reply::Right`.
-    Right {
+    /// Request a write grant from the witness store. The response is `Reply::WriteGrant`.
+    #[serde(rename = "right")]
+    WriteGrant {
         copy: GroupId,
         number: u64,
     },
@@ -61,18 +66,19 @@ pub enum ToHands {
         shoot: bool,
     },
     /// An event for the log and the history. `at_ms` is Unix time in milliseconds.
-    Tell {
+    #[serde(rename = "tell")]
+    Event {
         at_ms: u64,
         event: Event,
     },
     /// The evidence behind the group's last reported start or stop, for `systole why`.
     Decided {
         group: GroupId,
-        decision: Decision,
+        decision: GroupDecision,
     },
     /// A log line that belongs to no event, such as a start-up message.
     Log {
-        level: Level,
+        level: LogLevel,
         text: String,
     },
     /// A finding, which lasts until it is resolved or the heart process exits.
@@ -84,8 +90,8 @@ pub enum ToHands {
     /// The configuration digest in our heartbeats; sent before `Lines` if there are two to choose from.
     Digest(u32),
     Answer {
-        id: AskId,
-        answer: Answer,
+        id: RequestId,
+        answer: ClusterResponse,
     },
     /// Persist the generation.
     Remember {
@@ -102,21 +108,22 @@ pub enum ToHands {
     /// Add to a peer's heartbeat gap statistics (state file `silences`). The response is [`Input::Gaps`].
     RememberGaps {
         node: NodeName,
-        observed: Observed,
+        observed: ObservedGaps,
     },
     /// Persist the maintenance state (state file `maintenance`).
     RememberPause {
-        pause: Pause,
+        pause: MaintenanceRecord,
     },
     /// Persist the quorum rule (state file `rule`). The response is [`Input::RuleWritten`].
-    RememberRule(Agreed),
-    /// Persist the write grants (state file `rights`). The response is [`Input::RightsWritten`].
-    RememberRights(Vec<(GroupId, Record)>),
+    RememberRule(QuorumRecord),
+    /// Persist the write grants (state file `rights`). The response is [`Input::GrantsWritten`].
+    RememberRights(Vec<(GroupId, GrantRecord)>),
     /// Save the groups' uptimes and downtimes for the next daemon (`periods` in the run directory).
-    RememberPeriods(Periods),
+    RememberPeriods(SavedPeriods),
     /// The goodbye to send to the peers if the heart process crashes, once all resources are stopped. Replaces the
     /// previous one, and may be empty.
-    LastWords {
+    #[serde(rename = "last_words")]
+    CrashGoodbye {
         messages: Vec<Message>,
         /// The random session id of encrypted frames. Every frame contains it, so it is not secret.
         #[serde(default)]
@@ -125,11 +132,11 @@ pub enum ToHands {
     /// A message from a peer's hands process: `AskLines` or `Lines`.
     Lines {
         from: NodeName,
-        body: Body,
+        body: MessageBody,
     },
     /// The response to `ReadKeys`: the new protection of heartbeats, or why the old keys stay in use.
     Keys {
-        read: Result<Option<Protection>, String>,
+        read: Result<Option<KeySummary>, String>,
     },
     /// A liveness check. A process that does not respond in time is considered hung.
     Hello,
@@ -140,7 +147,7 @@ pub enum ToHands {
 /// A request to act on the groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Errand {
+pub enum GroupRequest {
     Do(Job),
     /// Renew the addresses of these groups for one address lifetime from `since_ns`, the monotonic time of the last
     /// heartbeat. The kernel removes an address that is not renewed.
@@ -167,10 +174,10 @@ pub enum Errand {
     Withhold {
         groups: Vec<GroupId>,
     },
-    /// Bring the replica of a group into this role. Each change of its state yields an [`Input::Sighted`].
+    /// Bring the replica of a group into this role. Each change of its state yields an [`Input::ReplicaObserved`].
     Steer {
         group: GroupId,
-        steer: Steer,
+        steer: ReplicaInstruction,
     },
     /// Send ARP probes for the group's addresses for `span_ms`. The response is `Reply::Probed`.
     Probe {
@@ -181,7 +188,7 @@ pub enum Errand {
 
 /// The start-up message, with everything that the hands process needs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Begin {
+pub struct StartupMessage {
     pub configuration: Configuration,
     pub state_dir: std::path::PathBuf,
     pub run_dir: std::path::PathBuf,
@@ -214,7 +221,7 @@ const RECORD: &[u8] = b"{\"record\":";
 ///
 /// # Errors
 /// Fails if the result exceeds [`LINE_MAX`].
-pub fn record_line(entry: &Entry) -> std::io::Result<Vec<u8>> {
+pub fn record_line(entry: &RecordingEntry) -> std::io::Result<Vec<u8>> {
     let mut line = RECORD.to_vec();
     serde_json::to_writer(&mut line, entry)?;
     line.extend_from_slice(b"}\n");
@@ -235,11 +242,12 @@ pub fn recorded(line: &[u8]) -> Option<&[u8]> {
 #[serde(rename_all = "snake_case")]
 pub enum ToHeart {
     /// Every group has been inspected, and jobs are accepted.
-    Ready { found: Vec<(GroupId, Condition)> },
+    Ready { found: Vec<(GroupId, GroupCondition)> },
     /// The uptimes and downtimes that the previous daemon saved. Sent before `Ready`.
-    Periods(Periods),
+    Periods(SavedPeriods),
     /// An input that is passed to the core unchanged.
-    News(Input),
+    #[serde(rename = "news")]
+    Input(Input),
     /// The interfaces that a group's addresses need on this node. `lacks` explains an address that has no interface
     /// yet.
     Placed { group: GroupId, interfaces: Vec<String>, lacks: Option<String> },
@@ -248,7 +256,7 @@ pub enum ToHeart {
     /// A response to `End`: the hands process stays with the groups under maintenance, so do not wait for it to exit.
     Stays,
     /// Relay `AskLines` or `Lines` to a peer's hands process.
-    Lines { to: NodeName, body: Body },
+    Lines { to: NodeName, body: MessageBody },
     /// Reload authkeys. The response is `Keys`. No key crosses this socket.
     ReadKeys,
     /// The answer to `Hello`.
@@ -271,7 +279,7 @@ pub fn take_lines(incoming: &mut Vec<u8>) -> Option<Vec<ToHeart>> {
 /// A log level, as in Heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Level {
+pub enum LogLevel {
     Debug,
     Info,
     Notice,
@@ -289,7 +297,7 @@ mod tests {
     fn whole_lines_are_taken_and_the_rest_stays() {
         let mut bytes = b"{\"ready\":{\"found\":[[7,\"stopped\"]]}}\n{\"ready\":{\"found\":[]}}\n{\"rea".to_vec();
         let lines = take_lines(&mut bytes).unwrap();
-        let first = ToHeart::Ready { found: vec![(GroupId(7), Condition::Stopped)] };
+        let first = ToHeart::Ready { found: vec![(GroupId(7), GroupCondition::Stopped)] };
         assert_eq!(lines, [first, ToHeart::Ready { found: vec![] }]);
         assert_eq!(bytes, b"{\"rea");
         assert_eq!(take_lines(&mut bytes), Some(vec![]));

@@ -8,22 +8,22 @@ use crate::paths::Paths;
 use crate::state::accepted;
 use keys::wire_keys;
 use std::path::Path;
-use systole_config::{Configuration, Diagnostic, FileKind, Severity, SourceFile, Sources, Unreadable};
-use systole_wire::Keys;
+use systole_config::{ConfigSources, Configuration, Diagnostic, FileKind, Severity, SourceFile, UnreadableFile};
+use systole_wire::KeyRing;
 
 /// A valid configuration with its keys and source files.
-pub struct Files {
+pub struct LoadedConfig {
     pub configuration: Configuration,
-    pub keys: Keys,
-    pub sources: Sources,
+    pub keys: KeyRing,
+    pub sources: ConfigSources,
     /// Set if the last valid configuration is used as a fallback: the reason and the fix.
     pub instead: Option<String>,
 }
 
 /// The result of loading. The diagnostics describe the configuration directory, even if the fallback is used.
-pub struct Looked {
+pub struct LoadOutcome {
     pub found: Vec<Diagnostic>,
-    pub files: Result<Files, LoadError>,
+    pub files: Result<LoadedConfig, LoadError>,
 }
 
 /// Why the configuration cannot be used.
@@ -36,11 +36,11 @@ pub enum LoadError {
 }
 
 /// Loads the configuration, and falls back to the last valid one if it has errors.
-pub fn look(paths: &Paths) -> Looked {
+pub fn load(paths: &Paths) -> LoadOutcome {
     let sources = surroundings::sources(paths);
-    let (found, files) = try_these(paths, sources.clone());
+    let (found, files) = parse_sources(paths, sources.clone());
     // An administrator who removed all three files wants no node here.
-    let begun = paths.config_dir.is_some() || paths.nothing_written().is_none();
+    let begun = paths.config_dir.is_some() || paths.missing_configuration().is_none();
     let files = files.or_else(|why| {
         if !begun {
             return Err(why);
@@ -52,24 +52,24 @@ pub fn look(paths: &Paths) -> Looked {
         let keys = wrong(&[FileKind::Authkeys]) || !lines;
         let older = |wrong: bool, name, file| if wrong { as_accepted(paths, name, file) } else { Some(file) };
         let older = || {
-            Some(Sources {
+            Some(ConfigSources {
                 ha_cf: older(lines, "ha.cf", sources.ha_cf)?,
                 haresources: older(lines, "haresources", sources.haresources)?,
                 authkeys: older(keys, "authkeys", sources.authkeys)?,
             })
         };
         let instead = instead(&found, &why, paths);
-        let files = older().and_then(|older| try_these(paths, older).1.ok());
-        files.map(|files| Files { instead: Some(instead), ..files }).ok_or(why)
+        let files = older().and_then(|older| parse_sources(paths, older).1.ok());
+        files.map(|files| LoadedConfig { instead: Some(instead), ..files }).ok_or(why)
     });
-    Looked { found, files }
+    LoadOutcome { found, files }
 }
 
-fn try_these(paths: &Paths, sources: Sources) -> (Vec<Diagnostic>, Result<Files, LoadError>) {
-    let reading = systole_config::read(&sources, &surroundings::around(paths, &sources));
+fn parse_sources(paths: &Paths, sources: ConfigSources) -> (Vec<Diagnostic>, Result<LoadedConfig, LoadError>) {
+    let reading = systole_config::read(&sources, &surroundings::gather_facts(paths, &sources));
     let files = match (reading.configuration, reading.authkeys) {
         (Some(configuration), Some(authkeys)) => wire_keys(&authkeys)
-            .map(|keys| Files { configuration, keys, sources, instead: None })
+            .map(|keys| LoadedConfig { configuration, keys, sources, instead: None })
             .map_err(LoadError::Keys),
         _ => Err(LoadError::Invalid { hint: offer_to_fix(&reading.diagnostics) }),
     };
@@ -82,7 +82,7 @@ pub fn offer_to_fix(found: &[Diagnostic]) -> &'static str {
     if unread { "" } else { " `systole check --fix` can fix most errors." }
 }
 
-type Source = Result<SourceFile, Unreadable>;
+type Source = Result<SourceFile, UnreadableFile>;
 
 /// Returns the last valid content of a file under the original path, because the path affects how it is interpreted.
 fn as_accepted(paths: &Paths, name: &str, file: Source) -> Option<Source> {

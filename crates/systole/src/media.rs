@@ -11,22 +11,22 @@ pub mod serial_line;
 mod tests;
 pub mod witness;
 
-use background::Background;
-use background::Bell;
-use resolve::Fallback;
-use senders::Refused;
-use senders::Senders;
-use serial_line::Flow;
-use serial_line::SerialLine;
-use serial_line::Weight;
+use background::BackgroundWork;
+use background::WakeEvent;
+use resolve::ResolverFallback;
+use senders::PeerSources;
+use senders::RejectedFrame;
+use serial_line::FlowChange;
+use serial_line::QueueClass;
+use serial_line::SerialTransport;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
-use systole_config::{Configuration, Medium};
-use systole_core::{LinkName, NodeName, Power};
-use systole_sys::udp::{Batch, Received, UdpLink};
+use systole_config::{Configuration, LinkConfig};
+use systole_core::{LinkName, NodeName, PowerSignal};
+use systole_sys::udp::{DatagramBatch, DatagramInfo, UdpLink};
 use systole_sys::wait;
-use systole_wire::{Heard, Reject, Session, Written};
+use systole_wire::{DecodeError, EncodedMessage, ReceivedMessage, WireSession};
 
 /// The most datagrams read from one link at once, so that a flood cannot starve the others.
 const BURST: usize = 256;
@@ -54,138 +54,156 @@ pub enum LinkError {
 }
 
 /// All heartbeat links of this node.
-pub struct Media {
-    slots: Vec<Slot>,
-    batch: Batch,
+pub struct LinkSet {
+    slots: Vec<LinkSlot>,
+    batch: DatagramBatch,
     /// The last datagram sent, to recognise our own broadcasts without authenticating them.
     last_sent: Vec<u8>,
-    senders: Senders,
+    senders: PeerSources,
     /// True if "port unreachable" errors are meaningful, which requires all network links to be unicast.
     hears_refusals: bool,
-    bell: Bell,
-    fallback: Fallback,
+    bell: WakeEvent,
+    fallback: ResolverFallback,
     /// The service addresses. Their subnets are the last choice for an interface's broadcast address.
     services: Vec<IpAddr>,
 }
 
 /// A received frame.
-pub struct Arrival {
+pub struct ReceivedFrame {
     pub link: LinkName,
     /// The source address, or `None` on a serial link.
     pub from: Option<IpAddr>,
     /// The kernel's receive time or, on a serial link, the time of reading.
     pub at_ns: u64,
     /// The decoded message, if any, or the reason for rejection and the apparent sender.
-    pub read: Result<Option<Heard>, (Reject, Option<Refused>)>,
+    pub read: Result<Option<ReceivedMessage>, (DecodeError, Option<RejectedFrame>)>,
 }
 
-struct Slot {
-    medium: Medium,
+struct LinkSlot {
+    medium: LinkConfig,
     link: LinkName,
-    line: Line,
+    line: LinkTransport,
     /// The last error. `None` if the link works or has not been tried.
     fault: Option<String>,
     retry_at_ns: u64,
     /// The peer's power state as last reported to the core. `None` until a serial link has opened.
-    power: Option<Power>,
+    power: Option<PowerSignal>,
     /// A replacement socket being opened, because the interface's or the peer's address may have changed.
-    again: Option<Background<Line>>,
+    again: Option<BackgroundWork<LinkTransport>>,
     /// When to resolve the peer's name again.
     look_at_ns: u64,
 }
 
-enum Line {
+enum LinkTransport {
     Closed,
-    Opening(Background<Line>),
+    Opening(BackgroundWork<LinkTransport>),
     Udp(UdpLink),
-    Serial(Box<SerialLine>),
+    Serial(Box<SerialTransport>),
 }
 
 /// A link has opened or failed.
-pub struct Change {
+pub struct LinkStateChange {
     pub link: LinkName,
     pub open: bool,
     pub why: String,
 }
 
-impl Media {
+impl LinkSet {
     /// Creates the links, all closed. `bell` is signalled when an attempt to open one finishes.
-    pub fn new(configuration: &Configuration, fallback: Fallback, bell: Bell) -> Media {
-        let slot = |m: &Medium| Slot {
+    pub fn new(configuration: &Configuration, fallback: ResolverFallback, bell: WakeEvent) -> LinkSet {
+        let slot = |m: &LinkConfig| LinkSlot {
             medium: m.clone(),
             link: m.link(),
-            line: Line::Closed,
+            line: LinkTransport::Closed,
             fault: None,
             retry_at_ns: 0,
             power: None,
             again: None,
             look_at_ns: 0,
         };
-        Media {
-            slots: configuration.media.iter().map(slot).collect(),
-            batch: Batch::default(),
+        LinkSet {
+            slots: configuration.links.iter().map(slot).collect(),
+            batch: DatagramBatch::default(),
             last_sent: Vec::new(),
-            senders: Senders::new(configuration),
-            hears_refusals: configuration.hears_refusals(),
+            senders: PeerSources::new(configuration),
+            hears_refusals: configuration.is_unicast_only(),
             bell,
             fallback,
             services: configuration.service_addresses(),
         }
     }
 
-    /// Descriptors to wait for, with the number to give back to [`Media::receive`].
+    /// Descriptors to wait for, with the number to give back to [`LinkSet::receive`].
     pub fn readable(&self) -> impl Iterator<Item = (usize, BorrowedFd<'_>)> {
         self.slots.iter().enumerate().filter_map(|(i, s)| match &s.line {
-            Line::Udp(link) if link.receives() => Some((i, link.as_fd())),
-            Line::Serial(line) => Some((i, line.as_fd())),
+            LinkTransport::Udp(link) if link.receives() => Some((i, link.as_fd())),
+            LinkTransport::Serial(line) => Some((i, line.as_fd())),
             _ => None,
         })
     }
 
     /// Reads the frames that have arrived on one link.
-    pub fn receive(&mut self, index: usize, session: &mut Session, arrivals: &mut Vec<Arrival>) -> Option<Change> {
-        let Media { slots, batch, last_sent, senders, .. } = self;
+    pub fn receive(
+        &mut self,
+        index: usize,
+        session: &mut WireSession,
+        arrivals: &mut Vec<ReceivedFrame>,
+    ) -> Option<LinkStateChange> {
+        let LinkSet { slots, batch, last_sent, senders, .. } = self;
         let slot = slots.get_mut(index)?;
         let link = &slot.link;
         let result = match &mut slot.line {
-            Line::Closed | Line::Opening(_) => Ok(()),
-            Line::Udp(udp) => receive_datagrams(udp, batch, last_sent, |bytes, Received { at_ns, from }| {
-                let read = session.read_datagram(bytes);
-                if let Ok(Some(heard)) = &read {
-                    senders.heard(index, &heard.message, from.ip());
-                }
-                let whose =
-                    |e: Reject| (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from.ip(), why, at_ns)));
-                arrivals.push(Arrival { link: link.clone(), from: Some(from.ip()), at_ns, read: read.map_err(whose) });
-            }),
-            Line::Serial(line) => line.read(session, |read| {
+            LinkTransport::Closed | LinkTransport::Opening(_) => Ok(()),
+            LinkTransport::Udp(udp) => {
+                receive_datagrams(udp, batch, last_sent, |bytes, DatagramInfo { at_ns, from }| {
+                    let read = session.read_datagram(bytes);
+                    if let Ok(Some(heard)) = &read {
+                        senders.received(index, &heard.message, from.ip());
+                    }
+                    let whose = |e: DecodeError| {
+                        (e, e.refusal().and_then(|why| senders.of_datagram(bytes, from.ip(), why, at_ns)))
+                    };
+                    arrivals.push(ReceivedFrame {
+                        link: link.clone(),
+                        from: Some(from.ip()),
+                        at_ns,
+                        read: read.map_err(whose),
+                    });
+                })
+            }
+            LinkTransport::Serial(line) => line.read(session, |read| {
                 let at_ns = wait::monotonic_ns();
-                let whose = |e: Reject| (e, e.refusal().and_then(|why| senders.of_line(why, at_ns)));
-                arrivals.push(Arrival { link: link.clone(), from: None, at_ns, read: read.map_err(whose) });
+                let whose = |e: DecodeError| (e, e.refusal().and_then(|why| senders.of_line(why, at_ns)));
+                arrivals.push(ReceivedFrame { link: link.clone(), from: None, at_ns, read: read.map_err(whose) });
             }),
         };
         result.err().and_then(|e| self.broken(index, &e))
     }
 
     /// Is a serial line open?
-    pub fn has_line(&self) -> bool {
-        self.slots.iter().any(|slot| matches!(slot.line, Line::Serial(_)))
+    pub fn has_serial_link(&self) -> bool {
+        self.slots.iter().any(|slot| matches!(slot.line, LinkTransport::Serial(_)))
     }
 
     /// Sends a frame on every open link. Serial links are skipped unless the frame has a serial encoding.
-    pub fn send(&mut self, Written { datagram, line: text, .. }: Written, weight: Weight, now_ns: u64) -> Vec<Change> {
+    pub fn send(
+        &mut self,
+        EncodedMessage { datagram, line: text, .. }: EncodedMessage,
+        weight: QueueClass,
+        now_ns: u64,
+    ) -> Vec<LinkStateChange> {
         self.last_sent = datagram;
         let mut changes = Vec::new();
         for index in 0..self.slots.len() {
             match &mut self.slots[index].line {
-                Line::Closed | Line::Opening(_) => {}
-                Line::Udp(link) => {
+                LinkTransport::Closed | LinkTransport::Opening(_) => {}
+                LinkTransport::Udp(link) => {
                     if let Err(e) = link.send(&self.last_sent) {
                         changes.push(self.failed(index, e.to_string()));
                     }
                 }
-                Line::Serial(_) if text.is_empty() => {}
-                Line::Serial(line) => {
+                LinkTransport::Serial(_) if text.is_empty() => {}
+                LinkTransport::Serial(line) => {
                     line.put(text.clone(), weight);
                     changes.extend(self.flush(index, now_ns));
                 }
@@ -195,22 +213,22 @@ impl Media {
     }
 
     /// Continues writing to serial links that have a backlog.
-    pub fn flush_all(&mut self, now_ns: u64) -> Vec<Change> {
+    pub fn flush_all(&mut self, now_ns: u64) -> Vec<LinkStateChange> {
         (0..self.slots.len()).filter_map(|i| self.flush(i, now_ns)).collect()
     }
 
-    fn flush(&mut self, index: usize, now_ns: u64) -> Option<Change> {
+    fn flush(&mut self, index: usize, now_ns: u64) -> Option<LinkStateChange> {
         let slot = self.slots.get_mut(index)?;
-        let Line::Serial(line) = &mut slot.line else { return None };
+        let LinkTransport::Serial(line) = &mut slot.line else { return None };
         let link = slot.link.clone();
         match line.flush(now_ns) {
-            Ok(Flow::Same) => None,
-            Ok(Flow::Moving) => Some(Change { link, open: true, why: slot.medium.to_string() }),
-            Ok(Flow::Stuck) => {
+            Ok(FlowChange::Same) => None,
+            Ok(FlowChange::Moving) => Some(LinkStateChange { link, open: true, why: slot.medium.to_string() }),
+            Ok(FlowChange::Stuck) => {
                 let why = "cannot send on the serial link: check the cable, its RTS/CTS wiring, and that the peer is \
                      running"
                     .to_owned();
-                Some(Change { link, open: false, why })
+                Some(LinkStateChange { link, open: false, why })
             }
             Err(e) => self.broken(index, &e),
         }
@@ -219,7 +237,7 @@ impl Media {
     /// Returns the links that received "port unreachable" since the last call, which means that no daemon runs on the
     /// peer.
     pub fn refused(&self) -> Vec<LinkName> {
-        let refused = |s: &&Slot| matches!(&s.line, Line::Udp(link) if link.was_refused());
+        let refused = |s: &&LinkSlot| matches!(&s.line, LinkTransport::Udp(link) if link.was_refused());
         // Always drain the error queues, so that they do not fill up.
         let links = self.slots.iter().filter(refused).map(|s| s.link.clone()).collect();
         if self.hears_refusals { links } else { Vec::new() }
@@ -232,34 +250,36 @@ impl Media {
 
     /// Returns true if no serial link has a backlog.
     pub fn is_flushed(&self) -> bool {
-        self.slots.iter().all(|s| !matches!(&s.line, Line::Serial(line) if !line.is_empty()))
+        self.slots.iter().all(|s| !matches!(&s.line, LinkTransport::Serial(line) if !line.is_empty()))
     }
 
     /// Returns the time of the next retry.
     pub fn next_wake_ns(&self, now_ns: u64) -> Option<u64> {
-        let wake = |s: &Slot| match &s.line {
-            Line::Closed => Some(s.retry_at_ns),
-            Line::Serial(line) => line.next_look_ns(now_ns),
+        let wake = |s: &LinkSlot| match &s.line {
+            LinkTransport::Closed => Some(s.retry_at_ns),
+            LinkTransport::Serial(line) => line.next_look_ns(now_ns),
             // A file descriptor wakes the loop for these.
-            Line::Opening(_) | Line::Udp(_) => None,
+            LinkTransport::Opening(_) | LinkTransport::Udp(_) => None,
         };
         self.slots.iter().filter_map(wake).min()
     }
 
     /// Closes the links on a removed interface. Their sockets would stay dead even if the name reappeared.
-    pub fn device_gone(&mut self, device: &str) -> Vec<Change> {
-        let hit = |s: &Slot| s.medium.device() == Some(device) && !matches!(s.line, Line::Closed);
+    pub fn device_gone(&mut self, device: &str) -> Vec<LinkStateChange> {
+        let hit = |s: &LinkSlot| s.medium.device() == Some(device) && !matches!(s.line, LinkTransport::Closed);
         let indexes: Vec<usize> = (0..self.slots.len()).filter(|i| self.slots.get(*i).is_some_and(hit)).collect();
         indexes.into_iter().map(|i| self.failed(i, format!("the interface {device} was removed"))).collect()
     }
 
-    fn failed(&mut self, index: usize, why: String) -> Change {
+    fn failed(&mut self, index: usize, why: String) -> LinkStateChange {
         let slot = &mut self.slots[index];
-        let line = std::mem::replace(&mut slot.line, Line::Closed);
-        if matches!(slot.medium, Medium::Mcast { .. } | Medium::Mcast6 { .. }) && matches!(line, Line::Udp(_)) {
+        let line = std::mem::replace(&mut slot.line, LinkTransport::Closed);
+        if matches!(slot.medium, LinkConfig::Mcast { .. } | LinkConfig::Mcast6 { .. })
+            && matches!(line, LinkTransport::Udp(_))
+        {
             // Close in the background: leaving a multicast group takes a kernel lock that a driver may hold for
             // seconds.
-            let _ = Background::begin(None, move || {
+            let _ = BackgroundWork::begin(None, move || {
                 drop(line);
                 io::Result::Ok(())
             });
@@ -268,8 +288,8 @@ impl Media {
         let device = slot.medium.device().map(str::to_owned);
         // Links that shared the receiving socket must be reopened too.
         for other in self.slots.iter_mut().filter(|s| device.is_some() && s.medium.device() == device.as_deref()) {
-            if matches!(&other.line, Line::Udp(link) if !link.receives()) {
-                other.line = Line::Closed;
+            if matches!(&other.line, LinkTransport::Udp(link) if !link.receives()) {
+                other.line = LinkTransport::Closed;
             }
         }
         self.change(index)
@@ -277,25 +297,25 @@ impl Media {
 
     /// Returns the link state for the core. All media on one interface form one link, which is open while any of them
     /// is.
-    fn change(&self, index: usize) -> Change {
+    fn change(&self, index: usize) -> LinkStateChange {
         let link = self.slots[index].link.clone();
-        let beside: Vec<&Slot> = self.slots.iter().filter(|slot| slot.link == link).collect();
-        let works = |slot: &Slot| !matches!(slot.line, Line::Closed | Line::Opening(_));
-        let words = |slot: &&Slot| match &slot.fault {
+        let beside: Vec<&LinkSlot> = self.slots.iter().filter(|slot| slot.link == link).collect();
+        let works = |slot: &LinkSlot| !matches!(slot.line, LinkTransport::Closed | LinkTransport::Opening(_));
+        let words = |slot: &&LinkSlot| match &slot.fault {
             Some(fault) if beside.len() > 1 => Some(format!("{} does not work: {fault}", slot.medium)),
             Some(fault) => Some(fault.clone()),
             None => works(slot).then(|| slot.medium.to_string()),
         };
         let why = beside.iter().filter_map(words).collect::<Vec<_>>().join("; ");
-        Change { link, open: beside.iter().any(|slot| works(slot)), why }
+        LinkStateChange { link, open: beside.iter().any(|slot| works(slot)), why }
     }
 }
 
 fn receive_datagrams(
     udp: &mut UdpLink,
-    batch: &mut Batch,
+    batch: &mut DatagramBatch,
     own: &[u8],
-    mut each: impl FnMut(&[u8], Received),
+    mut each: impl FnMut(&[u8], DatagramInfo),
 ) -> io::Result<()> {
     let (mut count, mut total, mut more) = (0, 0, true);
     while more && count < BURST && total < BURST_BYTES {

@@ -39,7 +39,7 @@ impl Paths {
     }
 
     /// Returns an error message if none of the configuration files exists.
-    pub fn nothing_written(&self) -> Option<String> {
+    pub fn missing_configuration(&self) -> Option<String> {
         let place = self.config();
         let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", place.display());
         (!holds(&place)).then_some(text)

@@ -1,16 +1,16 @@
 //! Sample statuses of a healthy pair, for tests.
 #![allow(clippy::unwrap_used)]
 
-use systole_core::status::{GroupStatus, LinkStatus, MediumStatus, NodeStatus, PingStatus};
-use systole_core::{ClaimState, Fitness, Generation, GroupId, LinkName, NodeName, NodeState, Status};
+use systole_core::status::{GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, PingStatus};
+use systole_core::{ClaimState, ClusterStatus, Fitness, Generation, GroupId, LinkName, NodeName, NodeState};
 
 /// Returns the status of alpha, which runs the only group. Its peer beta is healthy.
-pub fn status() -> Status {
+pub fn status() -> ClusterStatus {
     let name = |name: &str| NodeName::new(name).unwrap();
     let link = |link: &str, ms| LinkStatus { link: LinkName(link.into()), up: true, last_beat_ms: Some(ms) };
     let medium = |link: &str, detail: &str| {
         let (link, detail) = (LinkName(link.into()), detail.into());
-        MediumStatus { link, open: true, detail, power: None, proven: false }
+        LocalLinkStatus { link, open: true, detail, power: None, proven: false }
     };
     let me = NodeStatus {
         me: true,
@@ -19,7 +19,7 @@ pub fn status() -> Status {
         systole: Some(true),
         hears_us: None,
         same_configuration: None,
-        named: Vec::new(),
+        problems: Vec::new(),
         apart: None,
         last_beat_ms: None,
         links: Vec::new(),
@@ -38,7 +38,7 @@ pub fn status() -> Status {
         links: vec![link("eth0", 412), link("/dev/ttyS0", 950)],
         ..me.clone()
     };
-    Status {
+    ClusterStatus {
         node: name("alpha"),
         state: NodeState::Active,
         generation: Generation(1_795_368_773),
@@ -49,7 +49,7 @@ pub fn status() -> Status {
         pings: Vec::new(),
         groups: vec![group()],
         maintenance: None,
-        voices: None,
+        quorum: None,
         safeguards: Vec::new(),
     }
 }
@@ -76,7 +76,7 @@ fn group() -> GroupStatus {
         blocked_on: Vec::new(),
         warm: None,
         follows: None,
-        copy: None,
+        replica: None,
         left_failed: None,
         failure: None,
         unfit: Vec::new(),
@@ -85,7 +85,7 @@ fn group() -> GroupStatus {
 }
 
 /// Returns the sample status with a reachable ping node.
-pub fn status_with_ping() -> Status {
+pub fn status_with_ping() -> ClusterStatus {
     let ping = PingStatus { name: NodeName::new("192.168.1.100").unwrap(), alive: true, last_answer_ms: Some(80) };
-    Status { pings: vec![ping], ..status() }
+    ClusterStatus { pings: vec![ping], ..status() }
 }

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 /// Tracks a condition, so that it is reported only when it begins.
 #[derive(Debug, Default)]
-pub struct Once(bool);
+pub struct ReportOnce(bool);
 
-impl Once {
+impl ReportOnce {
     /// Sets the condition. Returns true if it was not set.
     pub fn begins(&mut self) -> bool {
         !std::mem::replace(&mut self.0, true)
@@ -21,9 +21,9 @@ impl Once {
 
 /// A sliding window of event times.
 #[derive(Debug, Clone, Default)]
-pub struct Window(VecDeque<Instant>);
+pub struct SlidingWindow(VecDeque<Instant>);
 
-impl Window {
+impl SlidingWindow {
     /// Counts the events within `span` before `now`, and drops older ones.
     pub fn count(&mut self, now: impl Into<Instant>, span: Duration) -> usize {
         let now = now.into();
@@ -49,7 +49,7 @@ impl Window {
 #[cfg(test)]
 #[test]
 fn a_place_in_the_window_is_free_again_after_its_span() {
-    let (mut window, begun, s) = (Window::default(), Instant::now(), Duration::from_secs);
+    let (mut window, begun, s) = (SlidingWindow::default(), Instant::now(), Duration::from_secs);
     let admitted = [0, 5, 9, 10, 14, 15].map(|at| window.admit(begun + s(at), (2, s(10))));
     assert_eq!(admitted, [true, true, false, true, false, true]);
 }

@@ -1,4 +1,4 @@
-//! The state directory, which holds what must survive a restart. All writes go through [`Store`], so that a power
+//! The state directory, which holds what must survive a restart. All writes go through [`StateStore`], so that a power
 //! failure leaves each file either old or new. The heart process reads it before becoming real-time, and the hands
 //! process updates it.
 
@@ -15,8 +15,8 @@ pub mod rights;
 pub mod rule;
 pub mod silences;
 
-pub use disk::{Directory, Disk};
-pub use keep::{Kept, keep};
+pub use disk::{DiskDirectory, StateDisk};
+pub use keep::{PersistentState, save};
 pub use load::load;
 
 use serde::Serialize;
@@ -53,7 +53,7 @@ pub enum SaveError {
 /// The process that writes. Each has its own temporary file, because a new heart process may overlap the previous hands
 /// process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Writer {
+pub enum WriterProcess {
     Heart,
     Hands,
     Command,
@@ -61,7 +61,7 @@ pub enum Writer {
 
 /// The result of reading a file.
 #[derive(Debug)]
-pub enum Found {
+pub enum FileContent {
     Absent,
     Bytes(Vec<u8>),
     Unreadable(io::Error),
@@ -69,28 +69,28 @@ pub enum Found {
 
 /// Reads and replaces whole files of one directory.
 #[derive(Debug, Clone)]
-pub struct Store<D> {
+pub struct StateStore<D> {
     disk: D,
-    writer: Writer,
+    writer: WriterProcess,
 }
 
-impl<D: Disk> Store<D> {
+impl<D: StateDisk> StateStore<D> {
     /// Creates a store for one writing process.
-    pub fn new(disk: D, writer: Writer) -> Store<D> {
-        Store { disk, writer }
+    pub fn new(disk: D, writer: WriterProcess) -> StateStore<D> {
+        StateStore { disk, writer }
     }
 
     /// The content of a file.
-    pub fn read(&self, name: &str) -> Found {
+    pub fn read(&self, name: &str) -> FileContent {
         // Retry once: the error may be transient, and an unreadable file gets replaced.
         let read = self.disk.read(name).or_else(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::NotADirectory => Err(error),
             _ => self.disk.read(name),
         });
         match read {
-            Ok(bytes) => Found::Bytes(bytes),
-            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Found::Absent,
-            Err(e) => Found::Unreadable(e),
+            Ok(bytes) => FileContent::Bytes(bytes),
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => FileContent::Absent,
+            Err(e) => FileContent::Unreadable(e),
         }
     }
 
@@ -126,9 +126,9 @@ impl<D: Disk> Store<D> {
 
     fn try_replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let new = match self.writer {
-            Writer::Heart => format!("{name}.new-heart"),
-            Writer::Hands => format!("{name}.new-hands"),
-            Writer::Command => format!("{name}.new"),
+            WriterProcess::Heart => format!("{name}.new-heart"),
+            WriterProcess::Hands => format!("{name}.new-hands"),
+            WriterProcess::Command => format!("{name}.new"),
         };
         if let Err(error) = self.fill(&new, bytes).and_then(|()| self.disk.rename(&new, name)) {
             // A partial file would waste space on a full disk.
@@ -158,12 +158,12 @@ impl<D: Disk> Store<D> {
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn leave(run_dir: &Path, name: &str, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
-    Store::new(Directory::until_boot(run_dir), Writer::Hands).replace(name, &serde_json::to_vec(value)?)
+pub fn save_runtime(run_dir: &Path, name: &str, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
+    StateStore::new(DiskDirectory::until_boot(run_dir), WriterProcess::Hands).replace(name, &serde_json::to_vec(value)?)
 }
 
-/// Reads a value saved by [`leave`]. Returns `None` if the file is missing or has another version's format.
-pub fn left<T: DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
+/// Reads a value saved by [`save_runtime`]. Returns `None` if the file is missing or has another version's format.
+pub fn load_runtime<T: DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
     serde_json::from_slice(&std::fs::read(run_dir.join(name)).ok()?).ok()
 }
 

@@ -33,18 +33,18 @@ pub fn span(ms: u64) -> String {
 /// Formats the time `left_ms` from now as `14:30` or `tomorrow 14:30`.
 pub fn clock(now_ms: u64, left_ms: u64) -> String {
     // To the nearest minute.
-    let end = Local::at(now_ms.saturating_add(left_ms).saturating_add(30_000));
-    if Local::at(now_ms).date() == end.date() { end.minute() } else { format!("tomorrow {}", end.minute()) }
+    let end = LocalTimestamp::at(now_ms.saturating_add(left_ms).saturating_add(30_000));
+    if LocalTimestamp::at(now_ms).date() == end.date() { end.minute() } else { format!("tomorrow {}", end.minute()) }
 }
 
 /// A moment in the time zone of this machine, and its milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub struct Local(LocalTime, u64);
+pub struct LocalTimestamp(LocalTime, u64);
 
-impl Local {
+impl LocalTimestamp {
     /// From milliseconds since 1970.
-    pub fn at(ms: u64) -> Local {
-        Local(local_time(i64::try_from(ms / 1000).unwrap_or_default()), ms % 1000)
+    pub fn at(ms: u64) -> LocalTimestamp {
+        LocalTimestamp(local_time(i64::try_from(ms / 1000).unwrap_or_default()), ms % 1000)
     }
 
     /// Formats as `2026-11-02`.
@@ -95,7 +95,10 @@ impl Local {
 #[cfg(test)]
 #[test]
 fn each_spelling_of_a_moment() {
-    let at = Local(LocalTime { year: 2026, month: 11, day: 2, hour: 7, minute: 3, second: 4, offset: -12_600 }, 250);
+    let at = LocalTimestamp(
+        LocalTime { year: 2026, month: 11, day: 2, hour: 7, minute: 3, second: 4, offset: -12_600 },
+        250,
+    );
     assert_eq!([at.tenth(), at.stamp(" "), at.stamp("0")], ["07:03:04.2", "Nov  2 07:03:04", "Nov 02 07:03:04"]);
     assert_eq!([at.rfc3339(), at.mail()], ["2026-11-02T07:03:04.250-03:30", "2 Nov 2026 07:03:04 -0330"]);
 }

@@ -10,15 +10,15 @@ static OVERRIDES: LazyLock<String> = LazyLock::new(|| std::env::var("SYSTOLE_TES
 
 /// A length of time that users cannot configure.
 #[derive(Debug, Clone, Copy)]
-pub struct Timer {
+pub struct FixedTimer {
     name: &'static str,
     default: Duration,
 }
 
-impl Timer {
+impl FixedTimer {
     /// Defines a timer that tests can override by `name`.
-    pub const fn new(name: &'static str, default: Duration) -> Timer {
-        Timer { name, default }
+    pub const fn new(name: &'static str, default: Duration) -> FixedTimer {
+        FixedTimer { name, default }
     }
 
     /// The default length, unless a test has set another.
@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn only_a_valid_entry_with_its_name_overrides_a_timer() {
-        let timer = Timer::new("retry", Duration::from_secs(30));
+        let timer = FixedTimer::new("retry", Duration::from_secs(30));
         assert_eq!(timer.with_overrides("other=5,retry=200"), Duration::from_millis(200));
         for overrides in ["", "retry", "retry=", "retry=soon", "retry=-1", "retry-again=200"] {
             assert_eq!(timer.with_overrides(overrides), Duration::from_secs(30), "{overrides}");

@@ -12,16 +12,16 @@ pub mod voices;
 
 use crate::exit;
 use crate::time::span;
-pub use group::{about, replica_state, shortcut, since, waiting};
-use systole_core::{NodeName, Status};
+pub use group::{group_problems, replica_state, shortcut, since, waiting};
+use systole_core::{ClusterStatus, NodeName};
 use systole_sys::wait::wall_ms;
 
 // A test finds the messages by these macro names, and requires a row for each in docs/troubleshooting.md.
 macro_rules! down {
-    ($($text:tt)+) => { Trouble::new($crate::exit::DOWN, format!($($text)+)) };
+    ($($text:tt)+) => { StatusProblem::new($crate::exit::DOWN, format!($($text)+)) };
 }
 macro_rules! degraded {
-    ($($text:tt)+) => { Trouble::new($crate::exit::DEGRADED, format!($($text)+)) };
+    ($($text:tt)+) => { StatusProblem::new($crate::exit::DEGRADED, format!($($text)+)) };
 }
 use {degraded, down};
 
@@ -30,32 +30,32 @@ pub const FRESH_MS: u64 = 2000;
 
 /// A problem or remark to show to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trouble {
+pub struct StatusProblem {
     /// `exit::DEGRADED`, `exit::DOWN`, or 0 for a remark.
     pub code: u8,
     pub text: String,
     unmonitored: bool,
 }
 
-impl Trouble {
+impl StatusProblem {
     /// Creates a problem that causes the given exit status.
-    pub fn new(code: u8, text: String) -> Trouble {
-        Trouble { code, text, unmonitored: false }
+    pub fn new(code: u8, text: String) -> StatusProblem {
+        StatusProblem { code, text, unmonitored: false }
     }
 
     /// Returns true if this reports an unmonitored service, which could fail unnoticed.
-    pub fn is_doubt(&self) -> bool {
+    pub fn is_unmonitored(&self) -> bool {
         self.unmonitored
     }
 }
 
 /// Returns all problems in the status of the heart process, worst first.
-pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
+pub fn problems(status: &ClusterStatus, age_ms: u64) -> Vec<StatusProblem> {
     let mut all = Vec::new();
     if age_ms >= FRESH_MS {
         all.push(degraded!("the daemon's heart process is not responding; this status is {} old", span(age_ms)));
     }
-    all.extend(maintenance::trouble(status));
+    all.extend(maintenance::maintenance_problem(status));
     if !status.hands {
         all.push(degraded!(
             "the daemon's hands process, which manages the services, is not running; it is restarted automatically"
@@ -63,7 +63,7 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
     }
     all.extend(group::of_groups(&status.groups, wall_ms().saturating_sub(age_ms)));
     all.extend(status.nodes.iter().filter(|node| !node.me).flat_map(node::of_node));
-    all.extend(safeguards::troubles(status));
+    all.extend(safeguards::problems(status));
     for medium in status.media.iter().filter(|medium| !medium.open) {
         all.push(degraded!("link {} is not open: {}", medium.link, medium.detail));
     }
@@ -76,12 +76,12 @@ pub fn troubles(status: &Status, age_ms: u64) -> Vec<Trouble> {
 }
 
 /// Returns the exit status for a list of problems.
-pub fn worst(troubles: &[Trouble]) -> u8 {
+pub fn worst(troubles: &[StatusProblem]) -> u8 {
     troubles.iter().map(|trouble| trouble.code).max().unwrap_or(0)
 }
 
 /// Returns the `verdict` value in JSON for an exit status.
-pub fn word(code: u8) -> &'static str {
+pub fn json_verdict(code: u8) -> &'static str {
     match code {
         0 => "fine",
         exit::DEGRADED => "degraded",
@@ -90,11 +90,11 @@ pub fn word(code: u8) -> &'static str {
 }
 
 /// Returns the verdict shown in the first line of the status.
-pub fn headline(troubles: &[Trouble]) -> &'static str {
+pub fn headline(troubles: &[StatusProblem]) -> &'static str {
     match worst(troubles) {
-        0 if troubles.iter().any(Trouble::is_doubt) => "not everything is monitored",
+        0 if troubles.iter().any(StatusProblem::is_unmonitored) => "not everything is monitored",
         0 => "everything is fine",
-        code => word(code),
+        code => json_verdict(code),
     }
 }
 

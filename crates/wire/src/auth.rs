@@ -21,7 +21,7 @@ const FOR_DIGEST: &[u8] = b"systole digest ";
 /// An authentication method in authkeys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Method {
+pub enum DigestMethod {
     /// A checksum without a key. It detects corruption but does not authenticate the sender.
     Crc,
     /// HMAC-MD5.
@@ -32,14 +32,14 @@ pub enum Method {
     Sealed,
 }
 
-impl Method {
+impl DigestMethod {
     /// The method's name in authkeys.
     pub fn as_str(self) -> &'static str {
         match self {
-            Method::Crc => "crc",
-            Method::Md5 => "md5",
-            Method::Sha1 => "sha1",
-            Method::Sealed => "sealed",
+            DigestMethod::Crc => "crc",
+            DigestMethod::Md5 => "md5",
+            DigestMethod::Sha1 => "sha1",
+            DigestMethod::Sealed => "sealed",
         }
     }
 }
@@ -47,7 +47,7 @@ impl Method {
 /// A key with its HMAC padding blocks already hashed, which halves the work for a short frame. It is never printed, and
 /// the `zeroize` features of the hash crates wipe it on drop.
 #[derive(Clone)]
-pub(crate) enum Secret {
+pub(crate) enum PreparedSecret {
     /// Crc has no key.
     None,
     Md5(Hmac<Md5>),
@@ -56,25 +56,25 @@ pub(crate) enum Secret {
     Sealed(Hmac<Sha256>),
 }
 
-impl Secret {
+impl PreparedSecret {
     /// Prepares a key from authkeys for `method`, and wipes the input.
-    pub(crate) fn new(method: Method, mut key: Vec<u8>) -> Secret {
+    pub(crate) fn new(method: DigestMethod, mut key: Vec<u8>) -> PreparedSecret {
         let mut block = [0; BLOCK];
         let fill =
             |block: &mut [u8; BLOCK], bytes: &[u8]| block.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
         match method {
-            Method::Crc => {}
-            Method::Md5 if key.len() > BLOCK => fill(&mut block, &<Md5 as md5::Digest>::digest(&key)),
-            Method::Sha1 if key.len() > BLOCK => fill(&mut block, &<Sha1 as sha1::Digest>::digest(&key)),
-            Method::Sealed if key.len() > BLOCK => fill(&mut block, &<Sha256 as sha2::Digest>::digest(&key)),
-            Method::Md5 | Method::Sha1 | Method::Sealed => fill(&mut block, &key),
+            DigestMethod::Crc => {}
+            DigestMethod::Md5 if key.len() > BLOCK => fill(&mut block, &<Md5 as md5::Digest>::digest(&key)),
+            DigestMethod::Sha1 if key.len() > BLOCK => fill(&mut block, &<Sha1 as sha1::Digest>::digest(&key)),
+            DigestMethod::Sealed if key.len() > BLOCK => fill(&mut block, &<Sha256 as sha2::Digest>::digest(&key)),
+            DigestMethod::Md5 | DigestMethod::Sha1 | DigestMethod::Sealed => fill(&mut block, &key),
         }
         key.zeroize();
         let secret = match method {
-            Method::Crc => Secret::None,
-            Method::Md5 => Secret::Md5(Hmac::new((&block).into())),
-            Method::Sha1 => Secret::Sha1(Hmac::new((&block).into())),
-            Method::Sealed => Secret::Sealed(Hmac::new((&block).into())),
+            DigestMethod::Crc => PreparedSecret::None,
+            DigestMethod::Md5 => PreparedSecret::Md5(Hmac::new((&block).into())),
+            DigestMethod::Sha1 => PreparedSecret::Sha1(Hmac::new((&block).into())),
+            DigestMethod::Sealed => PreparedSecret::Sealed(Hmac::new((&block).into())),
         };
         block.zeroize();
         secret
@@ -82,12 +82,12 @@ impl Secret {
 
     /// Derives the encryption key for one sender and session. `None` unless this is a `sealed` key.
     pub(crate) fn derive(&self, origin: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
-        let Secret::Sealed(mac) = self else { return None };
+        let PreparedSecret::Sealed(mac) = self else { return None };
         Some(Zeroizing::new(mac.clone().chain_update(FOR_SEAL).chain_update(origin).finalize().into_bytes().into()))
     }
 }
 
-impl std::fmt::Debug for Secret {
+impl std::fmt::Debug for PreparedSecret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Secret(hidden)")
     }
@@ -140,13 +140,13 @@ fn hex_digit(nibble: u8) -> u8 {
 }
 
 /// Computes the digest of `data` with the secret's method.
-pub(crate) fn digest(secret: &Secret, data: &[u8]) -> DigestText {
+pub(crate) fn digest(secret: &PreparedSecret, data: &[u8]) -> DigestText {
     match secret {
-        Secret::None => DigestText::of_number(crc(data)),
-        Secret::Md5(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
-        Secret::Sha1(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
+        PreparedSecret::None => DigestText::of_number(crc(data)),
+        PreparedSecret::Md5(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
+        PreparedSecret::Sha1(mac) => DigestText::of_bytes(&mac.clone().chain_update(data).finalize().into_bytes()),
         // Never accepted as a signature. Used only in echo requests to ping nodes and for key fingerprints.
-        Secret::Sealed(mac) => {
+        PreparedSecret::Sealed(mac) => {
             DigestText::of_bytes(&mac.clone().chain_update(FOR_DIGEST).chain_update(data).finalize().into_bytes())
         }
     }

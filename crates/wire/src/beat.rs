@@ -28,13 +28,14 @@ mod copy;
 pub(crate) mod replica;
 mod vote;
 
-use crate::reject::Reject;
+use crate::reject::DecodeError;
 use systole_core::beat::{
-    BEAT_VERSION, BEAT_WITH_COPIES, BEAT_WITH_OUTLOOK, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, NAMED_MAX,
-    WHY_MAX,
+    BEAT_VERSION, BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_REPLICAS, BEAT_WITH_RESTART, BEAT_WITH_VOTE,
+    MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX,
 };
 use systole_core::{
-    Beat, Claim, ClaimState, Fitness, Generation, GroupId, Hears, NodeName, Outlook, Pause, Seen, Sequence, Waits,
+    Beat, Claim, ClaimState, Fitness, Generation, GroupId, MaintenanceRecord, NeighbourReport, NeighbourResult,
+    NodeName, PeerAck, RestartWait, Sequence,
 };
 
 /// The maximum number of `h=` items.
@@ -57,7 +58,7 @@ const FITNESSES: [(Fitness, &str); 4] =
 
 /// Encodes a heartbeat. The caller must have checked [`HEARS_MAX`] and [`CLAIMS_MAX`].
 pub(crate) fn encode(beat: &Beat) -> String {
-    let parts = beat.hears.len().saturating_add(beat.claims.len());
+    let parts = beat.acks.len().saturating_add(beat.claims.len());
     let mut out = String::with_capacity(parts.saturating_mul(32).saturating_add(32));
     match u32::from(beat.version) {
         version @ 0..10 => out.push(char::from_digit(version, 10).unwrap_or('0')),
@@ -84,7 +85,7 @@ pub(crate) fn encode(beat: &Beat) -> String {
         out.extend([" w=", waits.node.as_str(), "/"]);
         push_hex(&mut out, u64::from(waits.for_ms));
     }
-    if let Some(outlook) = &beat.outlook {
+    if let Some(outlook) = &beat.neighbours {
         out.push_str(if outlook.misses { " o=1" } else { " o=0" });
         for seen in &outlook.seen {
             out.push('/');
@@ -93,11 +94,11 @@ pub(crate) fn encode(beat: &Beat) -> String {
         }
     }
     if let Some(pause) = &beat.maintenance {
-        push_pause(&mut out, pause);
+        push_maintenance(&mut out, pause);
     }
     beat.vote.iter().for_each(|word| vote::push(&mut out, word, beat.version));
     beat.copies.iter().for_each(|word| copy::push(&mut out, word));
-    for hears in &beat.hears {
+    for hears in &beat.acks {
         out.extend([" h=", hears.node.as_str(), "/"]);
         push_hex(&mut out, hears.generation.0);
         out.push('/');
@@ -131,7 +132,7 @@ pub(crate) fn push_free_text(out: &mut String, text: &str) {
     }
 }
 
-fn push_pause(out: &mut String, pause: &Pause) {
+fn push_maintenance(out: &mut String, pause: &MaintenanceRecord) {
     out.push_str(" m=");
     for number in [pause.number, pause.left_ms.into(), pause.echo_ms.into()] {
         push_hex(out, number);
@@ -170,8 +171,8 @@ fn of_letter<T: Copy>(table: &[(T, &'static str)], text: &str) -> Option<T> {
 }
 
 /// Decodes the `sy` field.
-pub(crate) fn decode(text: &str) -> Result<Beat, Reject> {
-    parse(text).ok_or(Reject::BadBeat)
+pub(crate) fn decode(text: &str) -> Result<Beat, DecodeError> {
+    parse(text).ok_or(DecodeError::BadBeat)
 }
 
 /// Splits at the first occurrence of the ASCII character `mark`. The standard library's searchers take twice as long on
@@ -183,12 +184,12 @@ fn cut(text: &str, mark: u8) -> (&str, Option<&str>) {
 }
 
 /// An iterator over the parts between separators. It yields at least one, which may be empty.
-struct Parts<'a> {
+struct SplitParts<'a> {
     rest: Option<&'a str>,
     mark: u8,
 }
 
-impl<'a> Iterator for Parts<'a> {
+impl<'a> Iterator for SplitParts<'a> {
     type Item = &'a str;
 
     fn next(&mut self) -> Option<&'a str> {
@@ -199,7 +200,7 @@ impl<'a> Iterator for Parts<'a> {
 }
 
 fn parse(text: &str) -> Option<Beat> {
-    let mut words = Parts { rest: Some(text), mark: b' ' };
+    let mut words = SplitParts { rest: Some(text), mark: b' ' };
     let version = decimal(words.next()?)?;
     let mut digest = None;
     let mut stalled = None;
@@ -215,10 +216,10 @@ fn parse(text: &str) -> Option<Beat> {
             "p" if version >= BEAT_WITH_PINGS => once(&mut pings, u16::try_from(hex(value)?).ok()?)?,
             "b" if version >= BEAT_WITH_RESTART => once(&mut back_within_ms, u32::try_from(hex(value)?).ok()?)?,
             "w" if version >= BEAT_WITH_RESTART && waits.len() < HEARS_MAX => waits.push(parse_waits(value, version)?),
-            "o" if version >= BEAT_WITH_OUTLOOK => once(&mut outlook, parse_outlook(value, version)?)?,
-            "m" if version >= BEAT_WITH_OUTLOOK => once(&mut maintenance, parse_pause(value, version)?)?,
+            "o" if version >= BEAT_WITH_NEIGHBOURS => once(&mut outlook, parse_reachability(value, version)?)?,
+            "m" if version >= BEAT_WITH_NEIGHBOURS => once(&mut maintenance, parse_maintenance(value, version)?)?,
             "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
-            "c" if version >= BEAT_WITH_COPIES && copies.len() < CLAIMS_MAX => {
+            "c" if version >= BEAT_WITH_REPLICAS && copies.len() < CLAIMS_MAX => {
                 copies.push(copy::parse(value, version)?)
             }
             "h" if hears.len() < HEARS_MAX => hears.push(parse_hears(value, version)?),
@@ -228,10 +229,10 @@ fn parse(text: &str) -> Option<Beat> {
             _ => return None,
         }
     }
-    let nodes = hears.iter().map(|h: &Hears| &h.node);
-    let awaited = waits.iter().map(|w: &Waits| &w.node);
+    let nodes = hears.iter().map(|h: &PeerAck| &h.node);
+    let awaited = waits.iter().map(|w: &RestartWait| &w.node);
     let groups = claims.iter().map(|c: &Claim| &c.group);
-    let replicas = copies.iter().map(|word| word.copy);
+    let replicas = copies.iter().map(|word| word.replica);
     if !(all_different(nodes) && all_different(awaited) && all_different(groups) && all_different(replicas)) {
         return None;
     }
@@ -244,46 +245,46 @@ fn parse(text: &str) -> Option<Beat> {
         pings,
         back_within_ms,
         waits,
-        outlook,
+        neighbours: outlook,
         maintenance,
         vote,
         copies,
         replicas: Vec::new(),
-        hears,
+        acks: hears,
         claims,
     })
 }
 
-fn parse_hears(value: &str, version: u16) -> Option<Hears> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+fn parse_hears(value: &str, version: u16) -> Option<PeerAck> {
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let node = node(parts.next()?)?;
     let (generation, sequence) = (Generation(hex(parts.next()?)?), Sequence(hex(parts.next()?)?));
-    (version > BEAT_VERSION || parts.next().is_none()).then_some(Hears { node, generation, sequence })
+    (version > BEAT_VERSION || parts.next().is_none()).then_some(PeerAck { node, generation, sequence })
 }
 
-fn parse_waits(value: &str, version: u16) -> Option<Waits> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+fn parse_waits(value: &str, version: u16) -> Option<RestartWait> {
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let (node, for_ms) = (node(parts.next()?)?, u32::try_from(hex(parts.next()?)?).ok()?);
-    (version > BEAT_VERSION || parts.next().is_none()).then_some(Waits { node, for_ms })
+    (version > BEAT_VERSION || parts.next().is_none()).then_some(RestartWait { node, for_ms })
 }
 
-fn parse_outlook(value: &str, version: u16) -> Option<Outlook> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+fn parse_reachability(value: &str, version: u16) -> Option<NeighbourReport> {
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let misses = flag(parts.next()?)?;
     let mut seen = Vec::new();
     for part in parts {
         match part.split_at_checked(8)? {
-            (id, "+") if seen.len() < SEEN_MAX => seen.push(Seen { id: eight_digits(id)?, answers: true }),
-            (id, "-") if seen.len() < SEEN_MAX => seen.push(Seen { id: eight_digits(id)?, answers: false }),
+            (id, "+") if seen.len() < SEEN_MAX => seen.push(NeighbourResult { id: eight_digits(id)?, answers: true }),
+            (id, "-") if seen.len() < SEEN_MAX => seen.push(NeighbourResult { id: eight_digits(id)?, answers: false }),
             _ if version > BEAT_VERSION => {}
             _ => return None,
         }
     }
-    all_different(seen.iter().map(|seen| seen.id)).then_some(Outlook { misses, seen })
+    all_different(seen.iter().map(|seen| seen.id)).then_some(NeighbourReport { misses, seen })
 }
 
-fn parse_pause(value: &str, version: u16) -> Option<Pause> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+fn parse_maintenance(value: &str, version: u16) -> Option<MaintenanceRecord> {
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let number = hex(parts.next()?)?;
     let mut span = || u32::try_from(hex(parts.next()?)?).ok();
     let (left_ms, echo_ms) = (span()?, span()?);
@@ -291,17 +292,17 @@ fn parse_pause(value: &str, version: u16) -> Option<Pause> {
     let mut groups = Vec::new();
     for part in parts {
         match eight_digits(part) {
-            Some(group) if groups.len() < NAMED_MAX => groups.push(GroupId(group)),
+            Some(group) if groups.len() < MAINTENANCE_GROUPS_MAX => groups.push(GroupId(group)),
             _ if version > BEAT_VERSION => {}
             _ => return None,
         }
     }
-    all_different(groups.iter()).then_some(Pause { number, left_ms, echo_ms, groups, why })
+    all_different(groups.iter()).then_some(MaintenanceRecord { number, left_ms, echo_ms, groups, why })
 }
 
 /// Decodes one line of percent-encoded text. Only the canonical encoding is accepted, so that it round-trips exactly.
 pub(crate) fn free_text(spelled: &str) -> Option<String> {
-    free_text_within(spelled, WHY_MAX)
+    free_text_within(spelled, MAINTENANCE_REASON_MAX)
 }
 
 fn free_text_within(spelled: &str, max_bytes: usize) -> Option<String> {
@@ -320,7 +321,7 @@ fn free_text_within(spelled: &str, max_bytes: usize) -> Option<String> {
 }
 
 fn parse_claim(value: &str, version: u16) -> Option<Claim> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let group = GroupId(eight_digits(parts.next()?)?);
     let state = of_letter(&STATES, parts.next()?)?;
     let epoch = hex(parts.next()?)?;

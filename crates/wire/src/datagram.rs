@@ -1,9 +1,9 @@
 //! Detects the format of a datagram: netstring (recent Heartbeat), text (old Heartbeat) or encrypted (Systole).
 
 use crate::frame::Frame;
-use crate::keys::Keys;
+use crate::keys::KeyRing;
 use crate::netstring::{self, decode_net};
-use crate::reject::Reject;
+use crate::reject::DecodeError;
 use crate::sealed;
 use crate::text::{self, decode_text};
 use crate::verified::Verified;
@@ -13,10 +13,10 @@ use systole_core::NodeName;
 /// followed by one NUL, which old senders append.
 ///
 /// # Errors
-/// Returns the [`Reject`] from the format's decoder.
-pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
+/// Returns the [`DecodeError`] from the format's decoder.
+pub fn decode_datagram(bytes: &[u8], keys: &KeyRing) -> Result<Verified<Frame>, DecodeError> {
     if bytes.is_empty() {
-        Err(Reject::Empty)
+        Err(DecodeError::Empty)
     } else if sealed::is_sealed(bytes) {
         sealed::fields(bytes, keys)
     } else if bytes.starts_with(netstring::START) {
@@ -24,7 +24,7 @@ pub fn decode_datagram(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Rej
     } else if bytes.starts_with(text::START) {
         decode_text(bytes.strip_suffix(b"\0").unwrap_or(bytes), keys)
     } else {
-        Err(Reject::NoStart)
+        Err(DecodeError::NoStart)
     }
 }
 
@@ -33,9 +33,9 @@ const NAME_WITHIN: usize = 1024;
 
 /// Whether the frame claims to come from the named node. This is not authenticated, and is used only to attribute
 /// rejected frames.
-pub fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
+pub fn claims_sender(bytes: &[u8], name: &NodeName) -> bool {
     if sealed::is_sealed(bytes) {
-        return sealed::bears_name(bytes, name);
+        return sealed::claims_sender(bytes, name);
     }
     let head = bytes.get(..NAME_WITHIN).unwrap_or(bytes);
     let (before, after): (&[u8], u8) =
@@ -51,8 +51,8 @@ pub fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::bears_name;
-    use crate::{Frame, Keys, Method, Value, encode_net, encode_text};
+    use super::claims_sender;
+    use crate::{DigestMethod, FieldValue, Frame, KeyRing, encode_net, encode_text};
     use systole_core::NodeName;
 
     #[test]
@@ -60,15 +60,15 @@ mod tests {
         let name = |text: &str| NodeName::new(text).unwrap();
         let mut frame = Frame::new();
         for (field, value) in [("t", "status"), ("src", "Beta"), ("info", "x:(0)src=alpha;src=alpha")] {
-            frame.push(field, Value::Text(value.as_bytes())).unwrap();
+            frame.push(field, FieldValue::Text(value.as_bytes())).unwrap();
         }
-        let keys = Keys::new(1, [(1, Method::Sha1, b"whatever".to_vec())]).unwrap();
+        let keys = KeyRing::new(1, [(1, DigestMethod::Sha1, b"whatever".to_vec())]).unwrap();
         for bytes in [encode_net(&frame, &keys), encode_text(&frame, &keys)] {
-            assert!(bears_name(&bytes, &name("beta")));
+            assert!(claims_sender(&bytes, &name("beta")));
             for other in ["alpha", "bet", "beta1", "eta"] {
-                assert!(!bears_name(&bytes, &name(other)), "{other}");
+                assert!(!claims_sender(&bytes, &name(other)), "{other}");
             }
         }
-        assert!(!bears_name(b"", &name("beta")) && !bears_name(b"###\n12:(0)src=beta", &name("beta")));
+        assert!(!claims_sender(b"", &name("beta")) && !claims_sender(b"###\n12:(0)src=beta", &name("beta")));
     }
 }

@@ -22,26 +22,26 @@ pub(crate) const NEWLINE_SUBSTITUTE: u8 = 0x13;
 
 /// The value of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Value<'a> {
+pub enum FieldValue<'a> {
     /// Type 0. Any bytes except NUL and 0x13, which not every format can carry.
     Text(&'a [u8]),
     /// Type 1. Any bytes; in practice a 16-byte UUID.
     Binary(&'a [u8]),
 }
 
-impl<'a> Value<'a> {
+impl<'a> FieldValue<'a> {
     fn bytes(self) -> &'a [u8] {
         match self {
-            Value::Text(bytes) | Value::Binary(bytes) => bytes,
+            FieldValue::Text(bytes) | FieldValue::Binary(bytes) => bytes,
         }
     }
 }
 
 /// One field. Its name is 1 to 32 letters, digits or underscores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Field<'a> {
+pub struct FrameField<'a> {
     pub name: &'a str,
-    pub value: Value<'a>,
+    pub value: FieldValue<'a>,
 }
 
 /// The fields of a message in transmission order. Every `Frame` can be encoded as netstrings and as text.
@@ -50,7 +50,7 @@ pub struct Frame {
     /// All fields as concatenated `NAME=VALUE`. One buffer avoids two allocations per field, and encoders copy from it
     /// directly.
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    places: Vec<FieldLocation>,
     /// A Bloom filter of the field names, because most lookups are for absent fields.
     names: u64,
     weight: usize,
@@ -58,8 +58,8 @@ pub struct Frame {
 
 /// The location of a field in the frame's buffer, which is smaller than 64 KiB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Place {
-    key: Key,
+struct FieldLocation {
+    key: NameKey,
     start: u32,
     value_len: u32,
     name_len: u8,
@@ -68,7 +68,7 @@ struct Place {
 
 /// A field name's length and first seven bytes, packed for fast comparison. Different keys imply different names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Key(u64);
+struct NameKey(u64);
 
 /// Why a field cannot be part of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -85,9 +85,9 @@ pub enum FieldError {
     BadText,
 }
 
-impl Key {
+impl NameKey {
     /// Returns `None` if the bytes are not a valid field name.
-    fn of(name: &[u8]) -> Option<Key> {
+    fn of(name: &[u8]) -> Option<NameKey> {
         if name.is_empty() || name.len() > NAME_MAX {
             return None;
         }
@@ -101,7 +101,7 @@ impl Key {
                 key = (key << 8) | u64::from(*byte);
             }
         }
-        plain.then_some(Key(key))
+        plain.then_some(NameKey(key))
     }
 
     /// The key's bit in the Bloom filter, chosen by Fibonacci hashing.
@@ -145,7 +145,7 @@ impl Frame {
     ///
     /// # Errors
     /// [`FieldError`] when the frame could not be encoded or decoded with it; the frame is unchanged then.
-    pub fn push(&mut self, name: &str, value: Value<'_>) -> Result<(), FieldError> {
+    pub fn push(&mut self, name: &str, value: FieldValue<'_>) -> Result<(), FieldError> {
         if name == AUTH {
             return Err(FieldError::Duplicate);
         }
@@ -157,7 +157,7 @@ impl Frame {
     }
 
     /// Like [`Frame::push`], but also accepts the `auth` field. For decoders.
-    pub(crate) fn add(&mut self, name: &[u8], value: Value<'_>) -> Result<(), FieldError> {
+    pub(crate) fn add(&mut self, name: &[u8], value: FieldValue<'_>) -> Result<(), FieldError> {
         self.place(name, value)?;
         self.bytes.extend_from_slice(name);
         self.bytes.push(b'=');
@@ -169,21 +169,21 @@ impl Frame {
     pub(crate) fn add_line(&mut self, line: &[u8], equals: usize, binary: bool) -> Result<(), FieldError> {
         let (name, value) = line.split_at_checked(equals).ok_or(FieldError::BadName)?;
         let value = value.strip_prefix(b"=").ok_or(FieldError::BadName)?;
-        self.place(name, if binary { Value::Binary(value) } else { Value::Text(value) })?;
+        self.place(name, if binary { FieldValue::Binary(value) } else { FieldValue::Text(value) })?;
         self.bytes.extend_from_slice(line);
         Ok(())
     }
 
     /// Validates a field and records its location. The caller appends the bytes.
-    fn place(&mut self, name: &[u8], value: Value<'_>) -> Result<(), FieldError> {
-        let key = Key::of(name).ok_or(FieldError::BadName)?;
+    fn place(&mut self, name: &[u8], value: FieldValue<'_>) -> Result<(), FieldError> {
+        let key = NameKey::of(name).ok_or(FieldError::BadName)?;
         if self.find(key, name).is_some() {
             return Err(FieldError::Duplicate);
         }
         if self.places.len() >= FIELDS_MAX {
             return Err(FieldError::TooMany);
         }
-        let (bytes, binary) = (value.bytes(), matches!(value, Value::Binary(_)));
+        let (bytes, binary) = (value.bytes(), matches!(value, FieldValue::Binary(_)));
         if !binary && bytes.iter().fold(0, |bad, b| bad | u8::from(*b == 0) | u8::from(*b == NEWLINE_SUBSTITUTE)) > 0 {
             return Err(FieldError::BadText);
         }
@@ -195,17 +195,17 @@ impl Frame {
         let (start, value_len, name_len) = (self.bytes.len() as u32, bytes.len() as u32, name.len() as u8);
         self.weight = weight;
         self.names |= key.bit();
-        self.places.push(Place { key, start, value_len, name_len, binary });
+        self.places.push(FieldLocation { key, start, value_len, name_len, binary });
         Ok(())
     }
 
     /// All fields in order, including the inner signature (`auth`).
-    pub fn fields(&self) -> impl ExactSizeIterator<Item = Field<'_>> {
+    pub fn fields(&self) -> impl ExactSizeIterator<Item = FrameField<'_>> {
         self.places.iter().map(|place| self.field(place))
     }
 
     /// All fields except `auth`.
-    pub fn payload(&self) -> impl Iterator<Item = Field<'_>> {
+    pub fn payload(&self) -> impl Iterator<Item = FrameField<'_>> {
         self.fields().filter(|field| field.name != AUTH)
     }
 
@@ -219,34 +219,34 @@ impl Frame {
     }
 
     /// The value of a field.
-    pub fn get(&self, name: &str) -> Option<Value<'_>> {
+    pub fn get(&self, name: &str) -> Option<FieldValue<'_>> {
         let name = name.as_bytes();
-        self.find(Key::of(name)?, name).map(|place| self.value(place))
+        self.find(NameKey::of(name)?, name).map(|place| self.value(place))
     }
 
-    fn find(&self, key: Key, name: &[u8]) -> Option<&Place> {
+    fn find(&self, key: NameKey, name: &[u8]) -> Option<&FieldLocation> {
         if self.names & key.bit() == 0 {
             return None;
         }
         self.places.iter().find(|place| place.key == key && (name.len() <= 7 || self.name(place) == name))
     }
 
-    fn name(&self, place: &Place) -> &[u8] {
+    fn name(&self, place: &FieldLocation) -> &[u8] {
         self.part(place.start as usize, usize::from(place.name_len))
     }
 
-    fn value(&self, place: &Place) -> Value<'_> {
+    fn value(&self, place: &FieldLocation) -> FieldValue<'_> {
         let from = (place.start as usize).saturating_add(usize::from(place.name_len)).saturating_add(1);
         let value = self.part(from, place.value_len as usize);
-        if place.binary { Value::Binary(value) } else { Value::Text(value) }
+        if place.binary { FieldValue::Binary(value) } else { FieldValue::Text(value) }
     }
 
     fn part(&self, from: usize, len: usize) -> &[u8] {
         self.bytes.get(from..from.saturating_add(len)).unwrap_or_default()
     }
 
-    fn field(&self, place: &Place) -> Field<'_> {
-        Field { name: std::str::from_utf8(self.name(place)).unwrap_or_default(), value: self.value(place) }
+    fn field(&self, place: &FieldLocation) -> FrameField<'_> {
+        FrameField { name: std::str::from_utf8(self.name(place)).unwrap_or_default(), value: self.value(place) }
     }
 
     /// Upper bound for the bytes of all fields in either form, without markers and signatures.
@@ -256,12 +256,12 @@ impl Frame {
 }
 
 /// Length of a field in the longer of the two forms, at most a few bytes too high.
-fn weight(name: &[u8], value: Value<'_>) -> usize {
+fn weight(name: &[u8], value: FieldValue<'_>) -> usize {
     // Overhead per field: `12345:(0)`, `=` and `,` in a netstring, which exceeds that of a text line.
     const AROUND: usize = 11;
     let value = match value {
-        Value::Text(text) => text.len(),
-        Value::Binary(bytes) => bytes.len().div_ceil(3).saturating_mul(4),
+        FieldValue::Text(text) => text.len(),
+        FieldValue::Binary(bytes) => bytes.len().div_ceil(3).saturating_mul(4),
     };
     name.len().saturating_add(value).saturating_add(AROUND)
 }

@@ -2,9 +2,9 @@
 //!
 //! See auth.rs for the digests. systole-config parses the file.
 
-use crate::auth::{DigestText, Method, Secret, digest};
-use crate::reject::Reject;
-use crate::verified::{Form, Proof};
+use crate::auth::{DigestMethod, DigestText, PreparedSecret, digest};
+use crate::reject::DecodeError;
+use crate::verified::{AuthProof, FrameFormat};
 use systole_core::status::{KeyId, KeyUse};
 use zeroize::Zeroizing;
 
@@ -12,20 +12,20 @@ const SLOTS: usize = 16;
 
 /// All keys of a node. Signs with the active one, checks with the one that a frame names.
 #[derive(Debug, Clone)]
-pub struct Keys {
-    active: Key,
-    slots: [Option<Key>; SLOTS],
+pub struct KeyRing {
+    active: RingKey,
+    slots: [Option<RingKey>; SLOTS],
     /// The new key of a rotation in progress.
     next: Option<u8>,
-    /// Made by [`Keys::crc_only`]: any number may stand for crc.
+    /// Made by [`KeyRing::crc_only`]: any number may stand for crc.
     crc_only: bool,
 }
 
 #[derive(Debug, Clone)]
-struct Key {
+struct RingKey {
     index: u8,
-    method: Method,
-    secret: Secret,
+    method: DigestMethod,
+    secret: PreparedSecret,
     /// False for a key that is weaker than the signing key, unless `#@ accept` allows it.
     accepted: bool,
 }
@@ -73,7 +73,7 @@ impl Signature {
     }
 }
 
-impl Keys {
+impl KeyRing {
     /// Keys as (number, method, secret bytes as written in authkeys); `active` is the number that signs.
     /// A secret given with crc is ignored, as Heartbeat does. The secret bytes are wiped.
     ///
@@ -82,27 +82,27 @@ impl Keys {
     ///
     /// # Errors
     /// [`KeysError`] for the first entry that cannot be used.
-    pub fn new(active: u8, keys: impl IntoIterator<Item = (u8, Method, Vec<u8>)>) -> Result<Keys, KeysError> {
-        let mut slots: [Option<Key>; SLOTS] = Default::default();
+    pub fn new(active: u8, keys: impl IntoIterator<Item = (u8, DigestMethod, Vec<u8>)>) -> Result<KeyRing, KeysError> {
+        let mut slots: [Option<RingKey>; SLOTS] = Default::default();
         for (index, method, secret) in keys {
             let slot = slots.get_mut(usize::from(index)).ok_or(KeysError::BadIndex(index))?;
             if slot.is_some() {
                 return Err(KeysError::Twice(index));
             }
-            if method != Method::Crc && secret.is_empty() {
+            if method != DigestMethod::Crc && secret.is_empty() {
                 return Err(KeysError::NoSecret(index));
             }
-            *slot = Some(Key { index, method, secret: Secret::new(method, secret), accepted: true });
+            *slot = Some(RingKey { index, method, secret: PreparedSecret::new(method, secret), accepted: true });
         }
         let key = slots.get(usize::from(active)).cloned().flatten().ok_or(KeysError::NoActive(active))?;
         for other in slots.iter_mut().flatten() {
             other.accepted = match other.method {
-                Method::Crc => key.method == Method::Crc,
-                Method::Md5 | Method::Sha1 => key.method != Method::Sealed,
-                Method::Sealed => true,
+                DigestMethod::Crc => key.method == DigestMethod::Crc,
+                DigestMethod::Md5 | DigestMethod::Sha1 => key.method != DigestMethod::Sealed,
+                DigestMethod::Sealed => true,
             };
         }
-        Ok(Keys { active: key, slots, next: None, crc_only: false })
+        Ok(KeyRing { active: key, slots, next: None, crc_only: false })
     }
 
     /// Accepts this key even if it is weaker than the signing key (`#@ accept N`). Meant for migration only: accepting
@@ -110,7 +110,7 @@ impl Keys {
     ///
     /// # Errors
     /// There is no such key.
-    pub fn accept(mut self, index: u8) -> Result<Keys, KeysError> {
+    pub fn accept(mut self, index: u8) -> Result<KeyRing, KeysError> {
         let key = self.slots.get_mut(usize::from(index)).and_then(Option::as_mut);
         key.ok_or(KeysError::NoAccepted(index))?.accepted = true;
         Ok(self)
@@ -120,14 +120,14 @@ impl Keys {
     ///
     /// # Errors
     /// There is no such key.
-    pub fn change_to(self, index: u8) -> Result<Keys, KeysError> {
+    pub fn change_to(self, index: u8) -> Result<KeyRing, KeysError> {
         self.slot(index).ok_or(KeysError::NoNext(index))?;
-        Ok(Keys { next: Some(index), ..self })
+        Ok(KeyRing { next: Some(index), ..self })
     }
 
     /// The numbers and fingerprints of the signing key and the next key, which are safe to announce.
     pub fn in_use(&self) -> KeyUse {
-        let id = |key: &Key| {
+        let id = |key: &RingKey| {
             let digest = digest(&key.secret, b"mark");
             let digits = digest.as_bytes().iter().take(8).filter_map(|digit| char::from(*digit).to_digit(16));
             KeyId { index: key.index, mark: digits.fold(0, |mark, digit| (mark << 4) | digit) }
@@ -135,26 +135,30 @@ impl Keys {
         KeyUse { signs: id(&self.active), next: self.next.and_then(|index| self.slot(index)).map(id) }
     }
 
-    fn slot(&self, index: u8) -> Option<&Key> {
+    fn slot(&self, index: u8) -> Option<&RingKey> {
         self.slots.get(usize::from(index))?.as_ref()
     }
 
     /// Derives the encryption key for one sender and session from key number `index`.
-    pub(crate) fn derive(&self, index: u8, origin: &[u8]) -> Result<Zeroizing<[u8; 32]>, Reject> {
-        let missing = if self.crc_only { Reject::NoKey(index) } else { Reject::UnknownKey(index) };
-        self.slot(index).ok_or(missing)?.secret.derive(origin).ok_or(Reject::WrongDigest(index))
+    pub(crate) fn derive(&self, index: u8, origin: &[u8]) -> Result<Zeroizing<[u8; 32]>, DecodeError> {
+        let missing = if self.crc_only { DecodeError::NoKey(index) } else { DecodeError::UnknownKey(index) };
+        self.slot(index).ok_or(missing)?.secret.derive(origin).ok_or(DecodeError::WrongDigest(index))
     }
 
     /// For tools that look at frames without having the keys: a digest short enough for crc is checked as crc
-    /// under any number, every other one is refused with [`Reject::NoKey`]. A daemon must never use this.
-    pub fn crc_only() -> Keys {
-        let active =
-            Key { index: 1, method: Method::Crc, secret: Secret::new(Method::Crc, Vec::new()), accepted: true };
-        Keys { active, slots: Default::default(), next: None, crc_only: true }
+    /// under any number, every other one is refused with [`DecodeError::NoKey`]. A daemon must never use this.
+    pub fn crc_only() -> KeyRing {
+        let active = RingKey {
+            index: 1,
+            method: DigestMethod::Crc,
+            secret: PreparedSecret::new(DigestMethod::Crc, Vec::new()),
+            accepted: true,
+        };
+        KeyRing { active, slots: Default::default(), next: None, crc_only: true }
     }
 
     /// Number and method of the key that signs.
-    pub fn active(&self) -> (u8, Method) {
+    pub fn active(&self) -> (u8, DigestMethod) {
         (self.active.index, self.active.method)
     }
 
@@ -164,21 +168,21 @@ impl Keys {
 
     /// Verifies a received signature over `data`, with the key that the signature names. Heartbeat uses its own active
     /// key for netstrings instead, which breaks key rotation.
-    pub(crate) fn check(&self, form: Form, signature: &[u8], data: &[u8]) -> Result<Proof, Reject> {
-        let (index, given) = split_signature(signature).ok_or(Reject::BadSignature)?;
+    pub(crate) fn check(&self, form: FrameFormat, signature: &[u8], data: &[u8]) -> Result<AuthProof, DecodeError> {
+        let (index, given) = split_signature(signature).ok_or(DecodeError::BadSignature)?;
         let key = match self.slot(index) {
-            Some(key) if key.method == Method::Sealed => return Err(Reject::WrongDigest(index)),
+            Some(key) if key.method == DigestMethod::Sealed => return Err(DecodeError::WrongDigest(index)),
             Some(key) if key.accepted => key,
-            Some(key) if key.method == Method::Crc => return Err(Reject::WeakKey(index)),
-            Some(_) => return Err(Reject::OpenKey(index)),
+            Some(key) if key.method == DigestMethod::Crc => return Err(DecodeError::WeakKey(index)),
+            Some(_) => return Err(DecodeError::OpenKey(index)),
             None if self.crc_only && given.len() <= 8 => &self.active,
-            None if self.crc_only => return Err(Reject::NoKey(index)),
-            None => return Err(Reject::UnknownKey(index)),
+            None if self.crc_only => return Err(DecodeError::NoKey(index)),
+            None => return Err(DecodeError::UnknownKey(index)),
         };
         if digest(&key.secret, data).matches(given) {
-            Ok(Proof { form, method: key.method, key: index })
+            Ok(AuthProof { form, method: key.method, key: index })
         } else {
-            Err(Reject::WrongDigest(index))
+            Err(DecodeError::WrongDigest(index))
         }
     }
 }

@@ -5,13 +5,13 @@ mod read;
 mod write;
 
 use crate::frame::{FieldError, Frame};
-use crate::reject::Reject;
+use crate::reject::DecodeError;
 use crate::verified::Verified;
 use systole_core::{Message, NameError};
 
 /// Sender metadata that Heartbeat's format requires. No decision may depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamp {
+pub struct MessageStamp {
     /// `ts`: seconds since 1970 by the sender's clock; never 0, receivers drop that.
     pub sent_at_s: u64,
     /// `ld`: the line of /proc/loadavg or `n/a`; empty when absent, as on all `NS_` types.
@@ -39,7 +39,7 @@ pub enum EncodeError {
 ///
 /// # Errors
 /// Fails if a required field is missing or invalid. Unknown fields are ignored, and unknown types become `Body::Other`.
-pub fn decode(frame: Verified<Frame>) -> Result<Verified<(Message, Stamp)>, Reject> {
+pub fn decode(frame: Verified<Frame>) -> Result<Verified<(Message, MessageStamp)>, DecodeError> {
     frame.try_map(|frame| read::read(&frame))
 }
 
@@ -47,7 +47,7 @@ pub fn decode(frame: Verified<Frame>) -> Result<Verified<(Message, Stamp)>, Reje
 ///
 /// # Errors
 /// [`EncodeError`] when a receiver would have to refuse the message.
-pub fn encode(message: &Message, stamp: &Stamp) -> Result<Frame, EncodeError> {
+pub fn encode(message: &Message, stamp: &MessageStamp) -> Result<Frame, EncodeError> {
     write::write(message, stamp)
 }
 

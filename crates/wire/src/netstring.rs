@@ -1,10 +1,10 @@
 //! The netstring format, which Heartbeat uses for datagrams. Its inner signature covers the text rendering (text.rs).
 
 use crate::frame::{FRAME_MAX, Frame};
-use crate::keys::{Keys, Signature};
-use crate::reject::Reject;
+use crate::keys::{KeyRing, Signature};
+use crate::reject::DecodeError;
 use crate::text;
-use crate::verified::{Form, Verified};
+use crate::verified::{FrameFormat, Verified};
 
 pub(crate) const START: &[u8] = b"###\n";
 const END: &[u8] = b"%%%\n";
@@ -16,24 +16,24 @@ const AROUND: usize = 120;
 /// Decodes one datagram in netstring form.
 ///
 /// # Errors
-/// Returns a [`Reject`]. No field is parsed and nothing is allocated until the digest matches.
-pub fn decode_net(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
+/// Returns a [`DecodeError`]. No field is parsed and nothing is allocated until the digest matches.
+pub fn decode_net(bytes: &[u8], keys: &KeyRing) -> Result<Verified<Frame>, DecodeError> {
     if bytes.is_empty() {
-        return Err(Reject::Empty);
+        return Err(DecodeError::Empty);
     }
     if bytes.len() > FRAME_MAX {
-        return Err(Reject::TooLong);
+        return Err(DecodeError::TooLong);
     }
     if !bytes.starts_with(START) {
-        return Err(Reject::NoStart);
+        return Err(DecodeError::NoStart);
     }
-    let (signed, tail) = split_tail(bytes).ok_or(Reject::Cut)?;
+    let (signed, tail) = split_tail(bytes).ok_or(DecodeError::Cut)?;
     if tail.is_empty() {
-        return Err(Reject::NoSignature);
+        return Err(DecodeError::NoSignature);
     }
-    let Some((signature, [])) = take_netstring(tail) else { return Err(Reject::BadSignature) };
-    let proof = keys.check(Form::Net, signature, signed)?;
-    let body = signed.strip_prefix(START).and_then(|rest| rest.strip_suffix(END)).ok_or(Reject::Malformed)?;
+    let Some((signature, [])) = take_netstring(tail) else { return Err(DecodeError::BadSignature) };
+    let proof = keys.check(FrameFormat::Net, signature, signed)?;
+    let body = signed.strip_prefix(START).and_then(|rest| rest.strip_suffix(END)).ok_or(DecodeError::Malformed)?;
     Ok(Verified::new(parse_fields(body)?, proof))
 }
 
@@ -63,16 +63,16 @@ fn take_netstring(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Parses a sequence of `LEN ":" "(" T ")" NAME "=" VALUE ","`.
-pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
+pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, DecodeError> {
     let mut frame = Frame::new();
     while !body.is_empty() {
-        let (field, rest) = take_netstring(body).ok_or(Reject::Malformed)?;
-        let [b'(', kind, b')', field @ ..] = field else { return Err(Reject::Malformed) };
-        let equals = field.iter().position(|b| *b == b'=').ok_or(Reject::Malformed)?;
+        let (field, rest) = take_netstring(body).ok_or(DecodeError::Malformed)?;
+        let [b'(', kind, b')', field @ ..] = field else { return Err(DecodeError::Malformed) };
+        let equals = field.iter().position(|b| *b == b'=').ok_or(DecodeError::Malformed)?;
         let binary = match kind {
             b'0' => false,
             b'1' => true,
-            _ => return Err(Reject::BadType),
+            _ => return Err(DecodeError::BadType),
         };
         frame.add_line(field, equals, binary)?;
         body = rest;
@@ -82,24 +82,24 @@ pub(crate) fn parse_fields(mut body: &[u8]) -> Result<Frame, Reject> {
 
 /// Encodes with both signatures, like Heartbeat's default `msgfmt classic`: an `auth` field over the text rendering,
 /// and a trailing signature over all preceding bytes.
-pub fn encode_net(frame: &Frame, keys: &Keys) -> Vec<u8> {
+pub fn encode_net(frame: &Frame, keys: &KeyRing) -> Vec<u8> {
     encode(frame, keys, Some(&keys.sign(&text::render(frame))))
 }
 
 /// Encodes as both [`encode_net`] and [`crate::encode_text`] do. This is cheaper than calling both, because they share
 /// one signature.
-pub fn encode_both(frame: &Frame, keys: &Keys) -> (Vec<u8>, Vec<u8>) {
+pub fn encode_both(frame: &Frame, keys: &KeyRing) -> (Vec<u8>, Vec<u8>) {
     let lines = text::render(frame);
     let signature = keys.sign(&lines);
     (encode(frame, keys, Some(&signature)), text::close(&lines, &signature))
 }
 
 /// Encodes without the inner signature, as Heartbeat does with `msgfmt netstring`.
-pub fn encode_net_bare(frame: &Frame, keys: &Keys) -> Vec<u8> {
+pub fn encode_net_bare(frame: &Frame, keys: &KeyRing) -> Vec<u8> {
     encode(frame, keys, None)
 }
 
-fn encode(frame: &Frame, keys: &Keys, inner: Option<&Signature>) -> Vec<u8> {
+fn encode(frame: &Frame, keys: &KeyRing, inner: Option<&Signature>) -> Vec<u8> {
     let mut out = Vec::with_capacity(frame.weight().saturating_add(AROUND));
     out.extend_from_slice(START);
     put_fields(&mut out, frame);

@@ -2,11 +2,11 @@
 //! bytes.
 
 use crate::frame::FieldError;
-use systole_core::{NameError, Refusal};
+use systole_core::{NameError, RejectReason};
 
 /// Why a frame is rejected. A rejected frame does not count as a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Reject {
+pub enum DecodeError {
     #[error("the datagram or file is empty")]
     Empty,
     #[error("the frame is longer than 64 KiB")]
@@ -59,52 +59,55 @@ pub enum Reject {
     BadBeat,
 }
 
-impl Reject {
+impl DecodeError {
     /// A short, stable identifier for counters and JSON.
     pub fn reason(&self) -> &'static str {
         match self {
-            Reject::Empty => "empty",
-            Reject::TooLong => "too-long",
-            Reject::NoStart => "no-start",
-            Reject::Garbage => "garbage",
-            Reject::Cut => "cut",
-            Reject::NoSignature => "no-signature",
-            Reject::BadSignature => "bad-signature",
-            Reject::UnknownKey(_) => "unknown-key",
-            Reject::NoKey(_) => "no-key",
-            Reject::WeakKey(_) => "weak-key",
-            Reject::OpenKey(_) => "open-key",
-            Reject::WrongDigest(_) => "wrong-digest",
-            Reject::Malformed => "malformed",
-            Reject::BadType => "bad-type",
-            Reject::Field(error) => error.reason(),
-            Reject::Missing(_) => "missing-field",
-            Reject::BadValue(_) => "bad-value",
-            Reject::BadNode(..) => "bad-node",
-            Reject::BadBeat => "bad-beat",
+            DecodeError::Empty => "empty",
+            DecodeError::TooLong => "too-long",
+            DecodeError::NoStart => "no-start",
+            DecodeError::Garbage => "garbage",
+            DecodeError::Cut => "cut",
+            DecodeError::NoSignature => "no-signature",
+            DecodeError::BadSignature => "bad-signature",
+            DecodeError::UnknownKey(_) => "unknown-key",
+            DecodeError::NoKey(_) => "no-key",
+            DecodeError::WeakKey(_) => "weak-key",
+            DecodeError::OpenKey(_) => "open-key",
+            DecodeError::WrongDigest(_) => "wrong-digest",
+            DecodeError::Malformed => "malformed",
+            DecodeError::BadType => "bad-type",
+            DecodeError::Field(error) => error.reason(),
+            DecodeError::Missing(_) => "missing-field",
+            DecodeError::BadValue(_) => "bad-value",
+            DecodeError::BadNode(..) => "bad-node",
+            DecodeError::BadBeat => "bad-beat",
         }
     }
 
     /// Whether the rejection suggests a sender with another key or with another version. `None` if the data were not a
     /// complete frame.
-    pub fn refusal(&self) -> Option<Refusal> {
+    pub fn refusal(&self) -> Option<RejectReason> {
         match self {
-            Reject::Empty | Reject::TooLong | Reject::NoStart | Reject::Garbage | Reject::Cut | Reject::NoKey(_) => {
-                None
-            }
-            Reject::NoSignature
-            | Reject::BadSignature
-            | Reject::UnknownKey(_)
-            | Reject::WeakKey(_)
-            | Reject::OpenKey(_)
-            | Reject::WrongDigest(_) => Some(Refusal::Key),
-            Reject::Malformed
-            | Reject::BadType
-            | Reject::Field(_)
-            | Reject::Missing(_)
-            | Reject::BadValue(_)
-            | Reject::BadNode(..)
-            | Reject::BadBeat => Some(Refusal::Version),
+            DecodeError::Empty
+            | DecodeError::TooLong
+            | DecodeError::NoStart
+            | DecodeError::Garbage
+            | DecodeError::Cut
+            | DecodeError::NoKey(_) => None,
+            DecodeError::NoSignature
+            | DecodeError::BadSignature
+            | DecodeError::UnknownKey(_)
+            | DecodeError::WeakKey(_)
+            | DecodeError::OpenKey(_)
+            | DecodeError::WrongDigest(_) => Some(RejectReason::Key),
+            DecodeError::Malformed
+            | DecodeError::BadType
+            | DecodeError::Field(_)
+            | DecodeError::Missing(_)
+            | DecodeError::BadValue(_)
+            | DecodeError::BadNode(..)
+            | DecodeError::BadBeat => Some(RejectReason::Version),
         }
     }
 
@@ -112,18 +115,18 @@ impl Reject {
     pub fn is_unauthenticated(&self) -> bool {
         matches!(
             self,
-            Reject::Empty
-                | Reject::TooLong
-                | Reject::NoStart
-                | Reject::Garbage
-                | Reject::Cut
-                | Reject::NoSignature
-                | Reject::BadSignature
-                | Reject::UnknownKey(_)
-                | Reject::NoKey(_)
-                | Reject::WeakKey(_)
-                | Reject::OpenKey(_)
-                | Reject::WrongDigest(_)
+            DecodeError::Empty
+                | DecodeError::TooLong
+                | DecodeError::NoStart
+                | DecodeError::Garbage
+                | DecodeError::Cut
+                | DecodeError::NoSignature
+                | DecodeError::BadSignature
+                | DecodeError::UnknownKey(_)
+                | DecodeError::NoKey(_)
+                | DecodeError::WeakKey(_)
+                | DecodeError::OpenKey(_)
+                | DecodeError::WrongDigest(_)
         )
     }
 }

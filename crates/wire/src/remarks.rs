@@ -10,44 +10,44 @@
 //! version of `sy` would make them ask for an upgrade. No decision depends on it, so unknown items are skipped.
 
 use crate::beat::{eight_digits, free_text, hex, push_free_text};
-use crate::frame::{Frame, Value};
+use crate::frame::{FieldValue, Frame};
 use crate::verified::Verified;
 use std::fmt::Write as _;
-use systole_core::observer::{PERIODS_MAX, Remarks};
-use systole_core::status::{KeyId, KeyUse, Period};
+use systole_core::observer::{ObserverRemarks, PERIODS_MAX};
+use systole_core::status::{KeyId, KeyUse, UptimePeriod};
 use systole_core::{GroupId, NodeName};
 
 const FIELD: &str = "sy_info";
 
 /// Adds the informational field to a heartbeat frame, unless the frame is full.
-pub fn add(frame: &mut Frame, remarks: &Remarks) {
-    let _ = frame.push(FIELD, Value::Text(encode(remarks).as_bytes()));
+pub fn add(frame: &mut Frame, remarks: &ObserverRemarks) {
+    let _ = frame.push(FIELD, FieldValue::Text(encode(remarks).as_bytes()));
 }
 
 /// Reads the informational field of a frame, if it has one.
-pub fn read(frame: &Verified<Frame>) -> Option<Remarks> {
+pub fn read(frame: &Verified<Frame>) -> Option<ObserverRemarks> {
     let text = |name| match frame.get().get(name)? {
-        Value::Text(text) => std::str::from_utf8(text).ok(),
-        Value::Binary(_) => None,
+        FieldValue::Text(text) => std::str::from_utf8(text).ok(),
+        FieldValue::Binary(_) => None,
     };
     decode(text(FIELD)?, &NodeName::new(text("src")?).ok()?)
 }
 
-fn encode(remarks: &Remarks) -> String {
+fn encode(remarks: &ObserverRemarks) -> String {
     let mut out = String::from("v=");
     push_free_text(&mut out, &remarks.version);
     let keys = remarks.keys.iter().flat_map(|keys| [('k', Some(keys.signs)), ('n', keys.next)]);
     for (word, KeyId { index, mark }) in keys.filter_map(|(word, key)| Some((word, key?))) {
         let _ = write!(out, " {word}={index:x}/{mark:08x}");
     }
-    for (GroupId(group), Period { on, for_ms, exact }) in &remarks.periods {
+    for (GroupId(group), UptimePeriod { on, for_ms, exact }) in &remarks.periods {
         let (word, longer) = (if on.is_some() { 'r' } else { 'd' }, if *exact { "" } else { "+" });
         let _ = write!(out, " {word}={group:08x}/{for_ms:x}{longer}");
     }
     out
 }
 
-fn decode(text: &str, sender: &NodeName) -> Option<Remarks> {
+fn decode(text: &str, sender: &NodeName) -> Option<ObserverRemarks> {
     let period = |word: &str| {
         let (on, value) = match word.split_once('=')? {
             ("r", value) => (Some(sender.clone()), value),
@@ -56,7 +56,7 @@ fn decode(text: &str, sender: &NodeName) -> Option<Remarks> {
         };
         let (group, age) = value.split_once('/')?;
         let (age, exact) = age.strip_suffix('+').map_or((age, true), |age| (age, false));
-        Some((GroupId(eight_digits(group)?), Period { on, for_ms: hex(age)?, exact }))
+        Some((GroupId(eight_digits(group)?), UptimePeriod { on, for_ms: hex(age)?, exact }))
     };
     let key = |prefix: &str| {
         let (index, mark) = text.split(' ').find_map(|word| word.strip_prefix(prefix))?.split_once('/')?;
@@ -65,7 +65,7 @@ fn decode(text: &str, sender: &NodeName) -> Option<Remarks> {
     let keys = key("k=").map(|signs| KeyUse { signs, next: key("n=") });
     let mut words = text.split(' ');
     let version = free_text(words.next()?.strip_prefix("v=")?)?;
-    Some(Remarks { version, keys, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
+    Some(ObserverRemarks { version, keys, periods: words.filter_map(period).take(PERIODS_MAX).collect() })
 }
 
 #[cfg(test)]
@@ -76,10 +76,10 @@ mod tests {
     #[test]
     fn remarks_come_back_and_unknown_words_are_skipped() {
         let a = NodeName::new("a").unwrap();
-        let runs = Period { on: Some(a.clone()), for_ms: 7_200_000, exact: true };
-        let down = Period { on: None, for_ms: 0, exact: false };
+        let runs = UptimePeriod { on: Some(a.clone()), for_ms: 7_200_000, exact: true };
+        let down = UptimePeriod { on: None, for_ms: 0, exact: false };
         let keys = KeyUse { signs: KeyId { index: 1, mark: 7 }, next: Some(KeyId { index: 12, mark: u32::MAX }) };
-        let remarks = Remarks {
+        let remarks = ObserverRemarks {
             version: "0.2.0+7".into(),
             keys: Some(keys),
             periods: vec![(GroupId(1), runs), (GroupId(2), down)],

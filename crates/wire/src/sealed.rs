@@ -20,18 +20,18 @@
 mod ciphers;
 pub(crate) mod content;
 
-pub(crate) use ciphers::Ciphers;
+pub(crate) use ciphers::CipherCache;
 
-use crate::auth::Method;
+use crate::auth::DigestMethod;
 use crate::frame::{FRAME_MAX, Frame};
-use crate::keys::Keys;
-use crate::reject::Reject;
+use crate::keys::KeyRing;
+use crate::reject::DecodeError;
 use crate::text;
-use crate::verified::{Form, Proof, Verified};
+use crate::verified::{AuthProof, FrameFormat, Verified};
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use chacha20poly1305::Nonce;
 use chacha20poly1305::aead::{Aead, Payload};
-use content::Content;
+use content::SealedContent;
 use systole_core::NodeName;
 
 /// The format version, in the high nibble of the first byte. Heartbeat's frames begin with ASCII, so they cannot match.
@@ -45,25 +45,28 @@ const LINE: &[u8] = b"=";
 
 /// The unencrypted header of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Header {
+pub struct SealedHeader {
     pub sender: u32,
-    pub life: u64,
+    pub session: u64,
     pub number: u64,
 }
 
-impl Header {
+impl SealedHeader {
     fn bytes(self, key: u8) -> Vec<u8> {
         let [_, _, _, number @ ..] = self.number.to_be_bytes();
-        [&[VERSION | key][..], &self.sender.to_be_bytes(), &self.life.to_be_bytes(), &number].concat()
+        [&[VERSION | key][..], &self.sender.to_be_bytes(), &self.session.to_be_bytes(), &number].concat()
     }
 
     /// Parses the key number and the header.
-    fn read(bytes: &[u8]) -> Option<(u8, Header)> {
+    fn read(bytes: &[u8]) -> Option<(u8, SealedHeader)> {
         let (first, rest) = bytes.split_first()?;
         let (sender, rest) = rest.split_first_chunk()?;
         let (life, rest) = rest.split_first_chunk()?;
         let number = rest.first_chunk::<5>()?.iter().fold(0, |number, byte| (number << 8) | u64::from(*byte));
-        Some((first & 0x0f, Header { sender: u32::from_be_bytes(*sender), life: u64::from_be_bytes(*life), number }))
+        Some((
+            first & 0x0f,
+            SealedHeader { sender: u32::from_be_bytes(*sender), session: u64::from_be_bytes(*life), number },
+        ))
     }
 
     fn nonce(self) -> Nonce {
@@ -83,18 +86,23 @@ pub fn sender(name: &NodeName) -> u32 {
     name.as_str().bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
 }
 
-pub(crate) fn bears_name(bytes: &[u8], name: &NodeName) -> bool {
-    Header::read(bytes).is_some_and(|(_, header)| header.sender == sender(name))
+pub(crate) fn claims_sender(bytes: &[u8], name: &NodeName) -> bool {
+    SealedHeader::read(bytes).is_some_and(|(_, header)| header.sender == sender(name))
 }
 
 /// Encrypts arbitrary content. Returns `None` if the signing key is not `sealed` or the frame number is too high.
 ///
 /// A header must never be used twice; [`Session`](crate::Session) ensures that.
-pub fn seal(header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
-    seal_by(&mut Ciphers::default(), header, content, keys)
+pub fn seal(header: SealedHeader, content: &[u8], keys: &KeyRing) -> Option<Vec<u8>> {
+    seal_by(&mut CipherCache::default(), header, content, keys)
 }
 
-pub(crate) fn seal_by(ciphers: &mut Ciphers, header: Header, content: &[u8], keys: &Keys) -> Option<Vec<u8>> {
+pub(crate) fn seal_by(
+    ciphers: &mut CipherCache,
+    header: SealedHeader,
+    content: &[u8],
+    keys: &KeyRing,
+) -> Option<Vec<u8>> {
     if header.number >= NUMBERS {
         return None;
     }
@@ -106,20 +114,24 @@ pub(crate) fn seal_by(ciphers: &mut Ciphers, header: Header, content: &[u8], key
 }
 
 /// Checks the tag, and only then reads the content.
-pub(crate) fn open(ciphers: &mut Ciphers, bytes: &[u8], keys: &Keys) -> Result<Verified<(Header, Content)>, Reject> {
+pub(crate) fn open(
+    ciphers: &mut CipherCache,
+    bytes: &[u8],
+    keys: &KeyRing,
+) -> Result<Verified<(SealedHeader, SealedContent)>, DecodeError> {
     if bytes.len() > FRAME_MAX {
-        return Err(Reject::TooLong);
+        return Err(DecodeError::TooLong);
     }
-    let (aad, msg) = bytes.split_at_checked(HEADER).filter(|(_, rest)| rest.len() >= TAG).ok_or(Reject::Cut)?;
-    let (key, header) = Header::read(aad).ok_or(Reject::Cut)?;
+    let (aad, msg) = bytes.split_at_checked(HEADER).filter(|(_, rest)| rest.len() >= TAG).ok_or(DecodeError::Cut)?;
+    let (key, header) = SealedHeader::read(aad).ok_or(DecodeError::Cut)?;
     let plain = ciphers.with(keys, key, header, |cipher| cipher.decrypt(&header.nonce(), Payload { msg, aad }).ok())?;
-    let proof = Proof { form: Form::Sealed, method: Method::Sealed, key };
-    Ok(Verified::new((header, Content::read(&plain)?), proof))
+    let proof = AuthProof { form: FrameFormat::Sealed, method: DigestMethod::Sealed, key };
+    Ok(Verified::new((header, SealedContent::read(&plain)?), proof))
 }
 
 /// Decrypts a single frame without session state, for tools. A short heartbeat yields only its sequence number.
-pub(crate) fn fields(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
-    open(&mut Ciphers::default(), bytes, keys)?.try_map(|(_, content)| content.into_fields())
+pub(crate) fn fields(bytes: &[u8], keys: &KeyRing) -> Result<Verified<Frame>, DecodeError> {
+    open(&mut CipherCache::default(), bytes, keys)?.try_map(|(_, content)| content.into_fields())
 }
 
 /// Wraps an encrypted frame for a serial link.

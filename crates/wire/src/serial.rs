@@ -1,8 +1,8 @@
 //! Finds frames in the byte stream of a serial link, despite noise and truncated frames. See text.rs for their format.
 
 use crate::frame::{FRAME_MAX, Frame};
-use crate::keys::Keys;
-use crate::reject::Reject;
+use crate::keys::KeyRing;
+use crate::reject::DecodeError;
 use crate::sealed;
 use crate::text::decode_body;
 use crate::verified::Verified;
@@ -59,7 +59,7 @@ impl TextStream {
     }
 
     /// Returns the next frame or error, or `None` when more bytes are needed.
-    pub fn next(&mut self, keys: &Keys) -> Option<Result<Verified<Frame>, Reject>> {
+    pub fn next(&mut self, keys: &KeyRing) -> Option<Result<Verified<Frame>, DecodeError>> {
         self.next_by(|body| match sealed::of_line(body) {
             Some(bytes) => sealed::fields(&bytes, keys),
             None => decode_body(body, keys),
@@ -69,10 +69,10 @@ impl TextStream {
     /// Like [`TextStream::next`], with a custom decoder for the bytes between the markers.
     pub(crate) fn next_by<T>(
         &mut self,
-        mut decode: impl FnMut(&[u8]) -> Result<T, Reject>,
-    ) -> Option<Result<T, Reject>> {
+        mut decode: impl FnMut(&[u8]) -> Result<T, DecodeError>,
+    ) -> Option<Result<T, DecodeError>> {
         if std::mem::take(&mut self.overflow) {
-            return Some(Err(Reject::TooLong));
+            return Some(Err(DecodeError::TooLong));
         }
         while let Some((start, end)) = self.next_line() {
             if let Some(found) = self.take_line(start, end, &mut decode) {
@@ -83,12 +83,12 @@ impl TextStream {
     }
 
     /// Ends the stream, and reports an unfinished frame or trailing garbage.
-    pub fn finish(&mut self) -> Option<Reject> {
+    pub fn finish(&mut self) -> Option<DecodeError> {
         let rest = self.buffer.get(self.seen..).unwrap_or_default();
         let left = if self.body.is_some() || rest.starts_with(START) {
-            Some(Reject::Cut)
+            Some(DecodeError::Cut)
         } else if !self.garbage && !is_blank(rest) {
-            Some(Reject::Garbage)
+            Some(DecodeError::Garbage)
         } else {
             None
         };
@@ -113,8 +113,8 @@ impl TextStream {
         &mut self,
         start: usize,
         end: usize,
-        decode: impl FnMut(&[u8]) -> Result<T, Reject>,
-    ) -> Option<Result<T, Reject>> {
+        decode: impl FnMut(&[u8]) -> Result<T, DecodeError>,
+    ) -> Option<Result<T, DecodeError>> {
         let line = self.buffer.get(start..end).unwrap_or_default();
         let (begins, ends) = (line.ends_with(START), line.starts_with(END));
         match self.body {
@@ -137,7 +137,7 @@ impl TextStream {
                 let noise = line.len().saturating_sub(START.len());
                 let silent = ends || self.garbage || is_blank(line.get(..noise).unwrap_or_default());
                 self.begin();
-                (!silent).then_some(Err(Reject::Garbage))
+                (!silent).then_some(Err(DecodeError::Garbage))
             }
             None if is_blank(line) || self.garbage => {
                 self.done = self.seen;
@@ -146,7 +146,7 @@ impl TextStream {
             None => {
                 self.garbage = true;
                 self.done = self.seen;
-                Some(Err(Reject::Garbage))
+                Some(Err(DecodeError::Garbage))
             }
         }
     }
@@ -163,13 +163,13 @@ impl TextStream {
         &mut self,
         body: usize,
         end: usize,
-        mut decode: impl FnMut(&[u8]) -> Result<T, Reject>,
-    ) -> Result<T, Reject> {
+        mut decode: impl FnMut(&[u8]) -> Result<T, DecodeError>,
+    ) -> Result<T, DecodeError> {
         let result = decode(self.buffer.get(body..end).unwrap_or_default());
         match (&result, self.again.take()) {
             (Err(_), Some(again)) => {
                 self.restart(again);
-                Err(Reject::Cut)
+                Err(DecodeError::Cut)
             }
             _ => {
                 (self.body, self.done, self.garbage) = (None, self.seen, false);
@@ -184,19 +184,19 @@ impl TextStream {
     }
 
     /// Discards an unterminated frame or line that exceeds the maximum frame size.
-    fn too_long<T>(&mut self) -> Option<Result<T, Reject>> {
+    fn too_long<T>(&mut self) -> Option<Result<T, DecodeError>> {
         if self.buffer.len().saturating_sub(self.done) <= FRAME_MAX {
             return None;
         }
         if let Some(again) = self.again.take() {
             self.restart(again);
-            return Some(Err(Reject::TooLong));
+            return Some(Err(DecodeError::TooLong));
         }
         // Keep the last bytes, which may be part of a start marker.
         let keep = self.buffer.len().saturating_sub(START.len());
         (self.seen, self.done, self.body, self.again) = (keep, keep, None, None);
         let known = std::mem::replace(&mut self.garbage, true);
-        (!known).then_some(Err(Reject::TooLong))
+        (!known).then_some(Err(DecodeError::TooLong))
     }
 
     fn forget_done(&mut self) {

@@ -10,31 +10,31 @@
 mod hearing;
 mod speaking;
 
-use crate::auth::Method;
+use crate::auth::DigestMethod;
 use crate::datagram::decode_datagram;
 use crate::frame::Frame;
-use crate::keys::Keys;
-use crate::message::{self, EncodeError, Stamp};
+use crate::keys::KeyRing;
+use crate::message::{self, EncodeError, MessageStamp};
 use crate::netstring::{encode_both, encode_net};
-use crate::reject::Reject;
-use crate::sealed::content::Content;
-use crate::sealed::{self, Ciphers, Header};
+use crate::reject::DecodeError;
+use crate::sealed::content::SealedContent;
+use crate::sealed::{self, CipherCache, SealedHeader};
 use crate::serial::TextStream;
 use crate::verified::Verified;
 use crate::{remarks, text};
-use hearing::Peer;
-use speaking::{Said, Word};
-use systole_core::observer::Remarks;
+use hearing::PeerSessions;
+use speaking::{BeatTemplate, SentNumbers};
+use systole_core::observer::ObserverRemarks;
 use systole_core::{Message, NodeName};
 
 /// The limit of a session's regular frame numbers. At a thousand frames a second it is reached after 17 years.
-const POSTHUMOUS: u64 = sealed::NUMBERS / 2;
+const FINAL_FRAMES_START: u64 = sealed::NUMBERS / 2;
 
 /// A received and authenticated message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Heard {
+pub struct ReceivedMessage {
     pub message: Message,
-    pub remarks: Option<Remarks>,
+    pub remarks: Option<ObserverRemarks>,
     /// Whether this is a short heartbeat that follows or duplicates the sender's last frame, so nothing has changed or
     /// been lost.
     pub steady: bool,
@@ -42,7 +42,7 @@ pub struct Heard {
 
 /// A message encoded for network and serial links.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
+pub struct EncodedMessage {
     pub datagram: Vec<u8>,
     /// The encoding for serial links. Empty unless requested.
     pub line: Vec<u8>,
@@ -52,61 +52,61 @@ pub struct Written {
 
 /// The encoding and decoding state of one node for all its peers.
 #[derive(Debug)]
-pub struct Session {
-    keys: Keys,
-    ciphers: Ciphers,
+pub struct WireSession {
+    keys: KeyRing,
+    ciphers: CipherCache,
     me: NodeName,
     /// The header of the last encrypted frame.
-    header: Header,
-    said: Said,
-    word: Option<Word>,
+    header: SealedHeader,
+    sent: SentNumbers,
+    template: Option<BeatTemplate>,
     /// The number of the current heartbeat template.
-    words: u64,
-    peers: Vec<Peer>,
+    template_number: u64,
+    peers: Vec<PeerSessions>,
 }
 
-impl Session {
+impl WireSession {
     /// Starts a session. `life` is the session ID; it must be random, because the encryption keys are derived from it.
-    pub fn new(keys: Keys, me: &NodeName, nodes: &[NodeName], life: u64) -> Session {
-        let peers = nodes.iter().filter(|node| *node != me).map(Peer::new).collect();
-        let header = Header { sender: sealed::sender(me), life, number: 0 };
-        let (ciphers, said) = (Ciphers::default(), Said::default());
-        Session { keys, ciphers, me: me.clone(), header, said, word: None, words: 0, peers }
+    pub fn new(keys: KeyRing, me: &NodeName, nodes: &[NodeName], life: u64) -> WireSession {
+        let peers = nodes.iter().filter(|node| *node != me).map(PeerSessions::new).collect();
+        let header = SealedHeader { sender: sealed::sender(me), session: life, number: 0 };
+        let (ciphers, said) = (CipherCache::default(), SentNumbers::default());
+        WireSession { keys, ciphers, me: me.clone(), header, sent: said, template: None, template_number: 0, peers }
     }
 
     /// Resumes a dead heart process's session in order to send its final messages. Each process gets its own range of
     /// frame numbers, so no nonce is reused.
     #[must_use]
-    pub fn posthumous(self, process: u32) -> Session {
-        let number = POSTHUMOUS | (u64::from(process) << 7);
-        Session { header: Header { number, ..self.header }, words: number, ..self }
+    pub fn for_final_messages(self, process: u32) -> WireSession {
+        let number = FINAL_FRAMES_START | (u64::from(process) << 7);
+        WireSession { header: SealedHeader { number, ..self.header }, template_number: number, ..self }
     }
 
     /// Switches to a new random session ID, and so to new encryption keys. A process restored from a memory snapshot
     /// would otherwise reuse its nonces.
-    pub fn begin_life(&mut self, life: u64) {
-        self.header = Header { life, number: 0, ..self.header };
-        (self.word, self.words) = (None, 0);
+    pub fn renew_id(&mut self, life: u64) {
+        self.header = SealedHeader { session: life, number: 0, ..self.header };
+        (self.template, self.template_number) = (None, 0);
         self.peers.iter_mut().for_each(|peer| peer.confirmed = None);
     }
 
     /// The current session ID.
-    pub fn life(&self) -> u64 {
-        self.header.life
+    pub fn id(&self) -> u64 {
+        self.header.session
     }
 
     /// The keys in use.
-    pub fn keys(&self) -> &Keys {
+    pub fn keys(&self) -> &KeyRing {
         &self.keys
     }
 
     fn seals(&self) -> bool {
-        self.keys.active().1 == Method::Sealed
+        self.keys.active().1 == DigestMethod::Sealed
     }
 
     /// Replaces the keys. Frame numbers and templates carry over, so a rotation loses no frame.
-    pub fn use_keys(&mut self, keys: Keys) {
-        (self.keys, self.ciphers) = (keys, Ciphers::default());
+    pub fn use_keys(&mut self, keys: KeyRing) {
+        (self.keys, self.ciphers) = (keys, CipherCache::default());
     }
 
     /// Encodes a message as a datagram, and also for serial links if `line` is set.
@@ -116,29 +116,29 @@ impl Session {
     pub fn write(
         &mut self,
         message: &Message,
-        stamp: &Stamp,
-        remarks: Option<&Remarks>,
+        stamp: &MessageStamp,
+        remarks: Option<&ObserverRemarks>,
         line: bool,
-    ) -> Result<Written, EncodeError> {
+    ) -> Result<EncodedMessage, EncodeError> {
         let frame = || {
             let mut frame = message::encode(message, stamp)?;
             remarks.into_iter().for_each(|remarks| remarks::add(&mut frame, remarks));
             Ok(frame)
         };
-        self.said.note(message, self.seals());
+        self.sent.note(message, self.seals());
         if !self.seals() {
-            self.word = None;
+            self.template = None;
             let (datagram, line) =
                 if line { encode_both(&frame()?, &self.keys) } else { (encode_net(&frame()?, &self.keys), Vec::new()) };
-            return Ok(Written { datagram, line, steady: false });
+            return Ok(EncodedMessage { datagram, line, steady: false });
         }
         let content = self.content(message, remarks.is_none(), frame)?;
-        let next = self.header.number.checked_add(1).filter(|next| *next != POSTHUMOUS);
+        let next = self.header.number.checked_add(1).filter(|next| *next != FINAL_FRAMES_START);
         self.header.number = next.ok_or(EncodeError::Exhausted)?;
         let datagram = sealed::seal_by(&mut self.ciphers, self.header, &content.bytes(), &self.keys)
             .ok_or(EncodeError::Exhausted)?;
         let line = if line { sealed::line(&datagram) } else { Vec::new() };
-        Ok(Written { datagram, line, steady: matches!(content, Content::Short { .. }) })
+        Ok(EncodedMessage { datagram, line, steady: matches!(content, SealedContent::Short { .. }) })
     }
 
     /// Decodes a datagram. Returns `None` for an authentic frame that cannot be used: a short heartbeat with an unknown
@@ -146,22 +146,26 @@ impl Session {
     ///
     /// # Errors
     /// Returns the reason why the frame is rejected.
-    pub fn read_datagram(&mut self, bytes: &[u8]) -> Result<Option<Heard>, Reject> {
-        if sealed::is_sealed(bytes) { self.hear(bytes) } else { heard(decode_datagram(bytes, &self.keys)?).map(Some) }
+    pub fn read_datagram(&mut self, bytes: &[u8]) -> Result<Option<ReceivedMessage>, DecodeError> {
+        if sealed::is_sealed(bytes) {
+            self.receive_encrypted(bytes)
+        } else {
+            heard(decode_datagram(bytes, &self.keys)?).map(Some)
+        }
     }
 
-    /// The next frame of a serial link, as [`Session::read_datagram`] gives it; `None` when more bytes are needed.
-    pub fn read_line(&mut self, stream: &mut TextStream) -> Option<Result<Option<Heard>, Reject>> {
+    /// The next frame of a serial link, as [`WireSession::read_datagram`] gives it; `None` when more bytes are needed.
+    pub fn read_line(&mut self, stream: &mut TextStream) -> Option<Result<Option<ReceivedMessage>, DecodeError>> {
         stream.next_by(|body| match sealed::of_line(body) {
-            Some(bytes) => self.hear(&bytes),
+            Some(bytes) => self.receive_encrypted(&bytes),
             None => heard(text::decode_body(body, &self.keys)?).map(Some),
         })
     }
 }
 
-fn heard(frame: Verified<Frame>) -> Result<Heard, Reject> {
+fn heard(frame: Verified<Frame>) -> Result<ReceivedMessage, DecodeError> {
     let remarks = remarks::read(&frame);
-    Ok(Heard { message: message::decode(frame)?.into_inner().0, remarks, steady: false })
+    Ok(ReceivedMessage { message: message::decode(frame)?.into_inner().0, remarks, steady: false })
 }
 
 #[cfg(test)]

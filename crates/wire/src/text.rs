@@ -1,10 +1,10 @@
 //! The text format, used on serial links and in the datagrams of old Heartbeat versions. See serial.rs for finding
 //! frames in a stream.
 
-use crate::frame::{AUTH, FRAME_MAX, Frame, NEWLINE_SUBSTITUTE, Value};
-use crate::keys::{Keys, Signature};
-use crate::reject::Reject;
-use crate::verified::{Form, Verified};
+use crate::frame::{AUTH, FRAME_MAX, FieldValue, Frame, NEWLINE_SUBSTITUTE};
+use crate::keys::{KeyRing, Signature};
+use crate::reject::DecodeError;
+use crate::verified::{FrameFormat, Verified};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 pub(crate) const START: &[u8] = b">>>\n";
@@ -14,25 +14,25 @@ const SIGNATURE: &[u8] = b"auth=";
 /// Decodes exactly one frame in text form.
 ///
 /// # Errors
-/// Returns a [`Reject`]. Until the digest matches, only the signature line is parsed and nothing is allocated.
-pub fn decode_text(bytes: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
+/// Returns a [`DecodeError`]. Until the digest matches, only the signature line is parsed and nothing is allocated.
+pub fn decode_text(bytes: &[u8], keys: &KeyRing) -> Result<Verified<Frame>, DecodeError> {
     if bytes.is_empty() {
-        return Err(Reject::Empty);
+        return Err(DecodeError::Empty);
     }
     if bytes.len() > FRAME_MAX {
-        return Err(Reject::TooLong);
+        return Err(DecodeError::TooLong);
     }
-    let rest = bytes.strip_prefix(START).ok_or(Reject::NoStart)?;
-    decode_body(rest.strip_suffix(END).ok_or(Reject::Cut)?, keys)
+    let rest = bytes.strip_prefix(START).ok_or(DecodeError::NoStart)?;
+    decode_body(rest.strip_suffix(END).ok_or(DecodeError::Cut)?, keys)
 }
 
 /// Decodes the bytes between the start and end markers.
-pub(crate) fn decode_body(body: &[u8], keys: &Keys) -> Result<Verified<Frame>, Reject> {
-    let (lines, last) = split_last_line(body).ok_or(Reject::NoSignature)?;
-    let signature = last.strip_prefix(SIGNATURE).ok_or(Reject::NoSignature)?;
-    let proof = keys.check(Form::Text, signature, lines)?;
+pub(crate) fn decode_body(body: &[u8], keys: &KeyRing) -> Result<Verified<Frame>, DecodeError> {
+    let (lines, last) = split_last_line(body).ok_or(DecodeError::NoSignature)?;
+    let signature = last.strip_prefix(SIGNATURE).ok_or(DecodeError::NoSignature)?;
+    let proof = keys.check(FrameFormat::Text, signature, lines)?;
     let mut frame = parse_lines(lines)?;
-    frame.add(AUTH.as_bytes(), Value::Text(signature))?;
+    frame.add(AUTH.as_bytes(), FieldValue::Text(signature))?;
     Ok(Verified::new(frame, proof))
 }
 
@@ -44,25 +44,25 @@ fn split_last_line(body: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Parses a sequence of `["(1)"] NAME "=" VALUE "\n"`. Accepts only what Heartbeat itself would write.
-fn parse_lines(mut lines: &[u8]) -> Result<Frame, Reject> {
+fn parse_lines(mut lines: &[u8]) -> Result<Frame, DecodeError> {
     let mut frame = Frame::new();
     while !lines.is_empty() {
-        let newline = lines.iter().position(|b| *b == b'\n').ok_or(Reject::Malformed)?;
-        let (line, rest) = lines.split_at_checked(newline).ok_or(Reject::Malformed)?;
+        let newline = lines.iter().position(|b| *b == b'\n').ok_or(DecodeError::Malformed)?;
+        let (line, rest) = lines.split_at_checked(newline).ok_or(DecodeError::Malformed)?;
         lines = rest.get(1..).unwrap_or_default();
         let (binary, line) = match line {
             [b'(', b'1', b')', line @ ..] => (true, line),
-            [b'(', ..] => return Err(Reject::BadType),
+            [b'(', ..] => return Err(DecodeError::BadType),
             line => (false, line),
         };
-        let equals = line.iter().position(|b| *b == b'=').ok_or(Reject::Malformed)?;
-        let (name, value) = line.split_at_checked(equals).ok_or(Reject::Malformed)?;
+        let equals = line.iter().position(|b| *b == b'=').ok_or(DecodeError::Malformed)?;
+        let (name, value) = line.split_at_checked(equals).ok_or(DecodeError::Malformed)?;
         let value = value.get(1..).unwrap_or_default();
         if binary {
-            frame.add(name, Value::Binary(&STANDARD.decode(value).map_err(|_| Reject::Malformed)?))?;
+            frame.add(name, FieldValue::Binary(&STANDARD.decode(value).map_err(|_| DecodeError::Malformed)?))?;
         } else if value.contains(&NEWLINE_SUBSTITUTE) {
             let restore = |b: &u8| if *b == NEWLINE_SUBSTITUTE { b'\n' } else { *b };
-            frame.add(name, Value::Text(&value.iter().map(restore).collect::<Vec<u8>>()))?;
+            frame.add(name, FieldValue::Text(&value.iter().map(restore).collect::<Vec<u8>>()))?;
         } else {
             frame.add_line(line, equals, false)?;
         }
@@ -112,7 +112,7 @@ pub fn text_weight(frame: &Frame) -> usize {
 }
 
 /// Encodes with the signature as last line.
-pub fn encode_text(frame: &Frame, keys: &Keys) -> Vec<u8> {
+pub fn encode_text(frame: &Frame, keys: &KeyRing) -> Vec<u8> {
     let lines = render(frame);
     close(&lines, &keys.sign(&lines))
 }

@@ -1,12 +1,12 @@
 //! A wrapper for values whose digest has been checked. Only this crate can create a [`Verified`].
 
-use crate::auth::Method;
+use crate::auth::DigestMethod;
 use serde::Serialize;
 
 /// How the bytes were framed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Form {
+pub enum FrameFormat {
     /// Netstrings between `###` and `%%%`: datagrams.
     Net,
     /// Lines between `>>>` and `<<<`: serial lines, and datagrams of old versions.
@@ -17,11 +17,11 @@ pub enum Form {
 
 /// How a value was authenticated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Proof {
+pub struct AuthProof {
     /// The format in which the frame arrived.
-    pub form: Form,
-    /// Method whose digest matched. [`Method::Crc`] proves only that the bytes are whole, not who sent them.
-    pub method: Method,
+    pub form: FrameFormat,
+    /// Method whose digest matched. [`DigestMethod::Crc`] proves only that the bytes are whole, not who sent them.
+    pub method: DigestMethod,
     /// Index of the key in authkeys, 0 to 15.
     pub key: u8,
 }
@@ -30,11 +30,11 @@ pub struct Proof {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified<T> {
     value: T,
-    proof: Proof,
+    proof: AuthProof,
 }
 
 impl<T> Verified<T> {
-    pub(crate) fn new(value: T, proof: Proof) -> Self {
+    pub(crate) fn new(value: T, proof: AuthProof) -> Self {
         Verified { value, proof }
     }
 
@@ -54,7 +54,7 @@ impl<T> Verified<T> {
     }
 
     /// How the value was authenticated.
-    pub fn proof(&self) -> Proof {
+    pub fn proof(&self) -> AuthProof {
         self.proof
     }
 }

@@ -34,14 +34,14 @@ pub struct Mutant {
     /// The code to match, with the part to replace between « and ».
     pub at: String,
     pub new: String,
-    pub judge: Option<Judge>,
+    pub judge: Option<MutantCheck>,
     /// The entry's first line number, starting at 1.
     pub line: usize,
 }
 
 /// A set of checks that may detect a mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Judge {
+pub enum MutantCheck {
     /// The unit tests of the core with this word in their names.
     Tests(String),
     /// The scenarios with this word in their names.
@@ -54,21 +54,21 @@ pub enum Judge {
     Ready(u64),
 }
 
-impl Judge {
-    fn read(text: &str) -> Option<Judge> {
+impl MutantCheck {
+    fn read(text: &str) -> Option<MutantCheck> {
         match text.split_once(' ')? {
-            ("tests", word) => Some(Judge::Tests(word.to_owned())),
-            ("scenario", word) => Some(Judge::Scenarios(word.to_owned())),
-            ("data", count) => count.parse().ok().map(Judge::Data),
-            ("ready", count) => count.parse().ok().map(Judge::Ready),
-            ("seed", number) => number.parse().ok().map(|seed: u64| Judge::Seeds(seed..seed.saturating_add(1))),
+            ("tests", word) => Some(MutantCheck::Tests(word.to_owned())),
+            ("scenario", word) => Some(MutantCheck::Scenarios(word.to_owned())),
+            ("data", count) => count.parse().ok().map(MutantCheck::Data),
+            ("ready", count) => count.parse().ok().map(MutantCheck::Ready),
+            ("seed", number) => number.parse().ok().map(|seed: u64| MutantCheck::Seeds(seed..seed.saturating_add(1))),
             _ => None,
         }
     }
 }
 
 /// A line number in the catalogue, and the error there.
-pub type Misread = (usize, CatalogueError);
+pub type CatalogueErrorAt = (usize, CatalogueError);
 
 /// A syntax error in the catalogue.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ impl fmt::Display for CatalogueError {
 ///
 /// # Errors
 /// Returns the first syntax error.
-pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
+pub fn read(text: &str) -> Result<Vec<Mutant>, CatalogueErrorAt> {
     let mut mutants = Vec::new();
     let mut current: Option<Mutant> = None;
     for (index, line) in text.lines().enumerate() {
@@ -122,7 +122,7 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
             "new" => &mut mutant.new,
             "judge" => {
                 let unknown = (number, CatalogueError::UnknownJudge);
-                mutant.judge = Some(Judge::read(value).ok_or(unknown)?);
+                mutant.judge = Some(MutantCheck::read(value).ok_or(unknown)?);
                 continue;
             }
             _ => return Err((number, CatalogueError::UnknownKey { key: word.to_owned() })),
@@ -136,7 +136,7 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, Misread> {
     Ok(mutants)
 }
 
-fn finish(mutant: Option<Mutant>, mutants: &mut Vec<Mutant>) -> Result<(), Misread> {
+fn finish(mutant: Option<Mutant>, mutants: &mut Vec<Mutant>) -> Result<(), CatalogueErrorAt> {
     let Some(mutant) = mutant else { return Ok(()) };
     let fields = [&mutant.name, &mutant.breaks, &mutant.file, &mutant.at, &mutant.new];
     if fields.iter().any(|field| field.is_empty()) {

@@ -6,19 +6,19 @@ mod graft;
 mod trial;
 
 use anyhow::{Context, Result, bail};
-use catalogue::{Judge, Mutant};
+use catalogue::{Mutant, MutantCheck};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
-use trial::{Budget, Court, GUARD};
+use trial::{GUARD, MutantBudget, MutantRunner};
 
 /// The directory of the catalogue.
 pub const DIRECTORY: &str = "xtask/mutants";
 /// The name prefix of mutants that disable the core's guard. They are enabled only together with another mutant, to
 /// check that the simulator detects it without the guard.
 const SILENT_GUARD: &str = "silent-guard";
-const ALL_SCENARIOS: Judge = Judge::Scenarios(String::new());
-const ALL_TESTS: Judge = Judge::Tests(String::new());
+const ALL_SCENARIOS: MutantCheck = MutantCheck::Scenarios(String::new());
+const ALL_TESTS: MutantCheck = MutantCheck::Tests(String::new());
 const USAGE: &str = "usage: cargo xtask mutants [--rules] [--seeds N] [--seconds S] [--jobs J] [NAME...]";
 
 /// Tries the mutants of those names, or all.
@@ -37,8 +37,8 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     graft::make(root, &copy, &mutants)?;
     let chosen = |m: &Mutant| !m.name.starts_with(SILENT_GUARD) && (names.is_empty() || names.contains(&m.name));
     let rules = words.iter().any(|word| word == "--rules");
-    let court = Court::build(&copy, budget, rules)?;
-    for judge in [ALL_SCENARIOS, ALL_TESTS, Judge::Tests("guard::".into())] {
+    let court = MutantRunner::build(&copy, budget, rules)?;
+    for judge in [ALL_SCENARIOS, ALL_TESTS, MutantCheck::Tests("guard::".into())] {
         if let Some(finder) = court.ask(&judge, &[])? {
             bail!("{finder} fails even without a mutant; fix that first");
         }
@@ -49,7 +49,7 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let (mut tried, mut survived) = (0, Vec::new());
     for (number, mutant) in (1..).zip(&mutants).filter(|(_, m)| chosen(m)) {
         let begun = Instant::now();
-        let found = if rules && matches!(mutant.judge, None | Some(Judge::Seeds(_))) {
+        let found = if rules && matches!(mutant.judge, None | Some(MutantCheck::Seeds(_))) {
             by_rules(&court, number, &silent)?
         } else {
             by_any(&court, mutant, number)?
@@ -64,19 +64,19 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
 }
 
 /// Runs the mutant's own check, then all others, cheapest first.
-fn by_any(court: &Court, mutant: &Mutant, number: usize) -> Result<Option<String>> {
+fn by_any(court: &MutantRunner, mutant: &Mutant, number: usize) -> Result<Option<String>> {
     if let Some(finder) = first(court, mutant.judge.as_slice(), number)? {
         return Ok(Some(finder));
     }
-    let found = first(court, &[ALL_SCENARIOS, ALL_TESTS, Judge::Seeds(0..court.budget.seeds)], number)?;
+    let found = first(court, &[ALL_SCENARIOS, ALL_TESTS, MutantCheck::Seeds(0..court.budget.seeds)], number)?;
     Ok(found.map(|finder| {
         if mutant.judge.is_some() { format!("{finder}; NOT by the check in its `judge:` line") } else { finder }
     }))
 }
 
 /// Runs simulator seeds. If the core's guard detects the mutant, they run again with the guard disabled.
-fn by_rules(court: &Court, number: usize, silent: &[usize]) -> Result<Option<String>> {
-    let seeds = Judge::Seeds(0..court.budget.seeds);
+fn by_rules(court: &MutantRunner, number: usize, silent: &[usize]) -> Result<Option<String>> {
+    let seeds = MutantCheck::Seeds(0..court.budget.seeds);
     let mut found = court.ask(&seeds, &[number])?;
     if found.as_ref().is_some_and(|finder| finder.ends_with(GUARD)) {
         found = court.ask(&seeds, &[silent, &[number]].concat())?;
@@ -88,12 +88,12 @@ fn by_rules(court: &Court, number: usize, silent: &[usize]) -> Result<Option<Str
     Ok(found)
 }
 
-fn first(court: &Court, judges: &[Judge], number: usize) -> Result<Option<String>> {
+fn first(court: &MutantRunner, judges: &[MutantCheck], number: usize) -> Result<Option<String>> {
     judges.iter().find_map(|judge| court.ask(judge, &[number]).transpose()).transpose()
 }
 
-fn options(words: &[String]) -> Result<(Budget, Vec<String>)> {
-    let mut budget = Budget { seeds: 20_000, seconds: 60, jobs: 2 };
+fn options(words: &[String]) -> Result<(MutantBudget, Vec<String>)> {
+    let mut budget = MutantBudget { seeds: 20_000, seconds: 60, jobs: 2 };
     let mut names = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {

@@ -1,6 +1,6 @@
 //! Runs one check against a mutant: scenarios, the core's unit tests, or simulator seeds.
 
-use super::catalogue::Judge;
+use super::catalogue::MutantCheck;
 use super::graft::VARIABLE;
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::File;
@@ -15,7 +15,7 @@ pub const GUARD: &str = ", by the guard)";
 
 /// The limits of a simulator run.
 #[derive(Debug, Clone, Copy)]
-pub struct Budget {
+pub struct MutantBudget {
     pub seeds: u64,
     pub seconds: u64,
     pub jobs: u64,
@@ -23,20 +23,20 @@ pub struct Budget {
 
 /// The test executables built from the mutated code.
 #[derive(Debug)]
-pub struct Court {
+pub struct MutantRunner {
     simulator: PathBuf,
     scenarios: PathBuf,
     tests: PathBuf,
-    pub budget: Budget,
+    pub budget: MutantBudget,
 }
 
-impl Court {
+impl MutantRunner {
     /// Builds the executables in the workspace copy. An `optimised` simulator is worth its build time only for long
     /// runs.
     ///
     /// # Errors
     /// The mutated code does not compile. The error includes cargo's output.
-    pub fn build(copy: &Path, budget: Budget, optimised: bool) -> Result<Court> {
+    pub fn build(copy: &Path, budget: MutantBudget, optimised: bool) -> Result<MutantRunner> {
         let target = copy.with_file_name("mutants-build");
         let cargo = |words: &str| {
             let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
@@ -57,26 +57,29 @@ impl Court {
             cargo("build --profile sim --package systole-sim")?;
         }
         let simulator = target.join(if optimised { "sim" } else { "debug" }).join("systole-sim");
-        Ok(Court { simulator, scenarios, tests, budget })
+        Ok(MutantRunner { simulator, scenarios, tests, budget })
     }
 
-    fn command(&self, judge: &Judge) -> Command {
+    fn command(&self, judge: &MutantCheck) -> Command {
         let (program, words) = match judge {
-            Judge::Scenarios(_) => (&self.scenarios, "every_scenario --nocapture --quiet".to_owned()),
-            Judge::Tests(word) if word.starts_with("guard") => (&self.tests, word.clone()),
-            Judge::Tests(word) => (&self.tests, format!("--skip guard:: {word}")),
-            Judge::Data(count) => (&self.simulator, format!("hunt --data --seeds {count} --jobs {}", self.budget.jobs)),
-            Judge::Ready(count) => {
+            MutantCheck::Scenarios(_) => (&self.scenarios, "every_scenario --nocapture --quiet".to_owned()),
+            MutantCheck::Tests(word) if word.starts_with("guard") => (&self.tests, word.clone()),
+            MutantCheck::Tests(word) => (&self.tests, format!("--skip guard:: {word}")),
+            MutantCheck::Data(count) => {
+                (&self.simulator, format!("hunt --data --seeds {count} --jobs {}", self.budget.jobs))
+            }
+            MutantCheck::Ready(count) => {
                 (&self.simulator, format!("hunt --ready --seeds {count} --jobs {}", self.budget.jobs))
             }
-            Judge::Seeds(seeds) => {
-                let (from, count, Budget { jobs, seconds, .. }) = (seeds.start, seeds.end - seeds.start, self.budget);
+            MutantCheck::Seeds(seeds) => {
+                let (from, count, MutantBudget { jobs, seconds, .. }) =
+                    (seeds.start, seeds.end - seeds.start, self.budget);
                 (&self.simulator, format!("hunt --from {from} --seeds {count} --jobs {jobs} --seconds {seconds}"))
             }
         };
         let mut command = Command::new(program);
         command.args(words.split_whitespace()).env_remove("SCENARIOS");
-        if let Judge::Scenarios(word) = judge {
+        if let MutantCheck::Scenarios(word) = judge {
             command.env("SCENARIO", word);
         }
         command
@@ -87,7 +90,7 @@ impl Court {
     ///
     /// # Errors
     /// The check cannot be run.
-    pub fn ask(&self, judge: &Judge, awake: &[usize]) -> Result<Option<String>> {
+    pub fn ask(&self, judge: &MutantCheck, awake: &[usize]) -> Result<Option<String>> {
         let awake: Vec<String> = awake.iter().map(usize::to_string).collect();
         let log = self.simulator.with_file_name(format!("mutant-{}.log", awake.join("-")));
         let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;

@@ -1,6 +1,6 @@
 //! Builds the test programs of the workspace with cargo.
 
-use super::program::Program;
+use super::program::TestProgram;
 use super::tiers::Tier;
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader};
@@ -16,7 +16,7 @@ const DRIVER_TESTS: [&str; 2] = ["--test", "driver"];
 ///
 /// # Errors
 /// As [`each`].
-pub fn all(root: &Path) -> Result<Vec<Program>> {
+pub fn all(root: &Path) -> Result<Vec<TestProgram>> {
     let mut programs = Vec::new();
     each(root, Tier::Full, |program| programs.push(program))?;
     Ok(programs)
@@ -26,9 +26,9 @@ pub fn all(root: &Path) -> Result<Vec<Program>> {
 ///
 /// # Errors
 /// Cargo does not start, or something does not compile.
-pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(Program)) -> Result<()> {
+pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(TestProgram)) -> Result<()> {
     let mut known = Vec::new();
-    let mut once = |program: Program| {
+    let mut once = |program: TestProgram| {
         if !known.contains(&program.path) {
             known.push(program.path.clone());
             ready(program);
@@ -41,7 +41,7 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(Program)) -> Result<(
     build(root, &[], &mut once)
 }
 
-fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(Program)) -> Result<()> {
+fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> Result<()> {
     // Build at low priority, so that the lab does not count the compiler's load when it admits tests.
     let mut command = Command::new("nice");
     command.args(["-n", "10"]).arg(root.join("packaging/rust.sh"));
@@ -64,7 +64,7 @@ fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(Program)) -> Resul
 }
 
 /// The test program that a line of cargo's JSON messages announces, if it does.
-fn test_program(root: &Path, line: &str) -> Option<Program> {
+fn test_program(root: &Path, line: &str) -> Option<TestProgram> {
     let after = |key: &str| Some(line.split_once(key)?.1.split_once('"')?.0);
     // The target has a field "test" too, which only says that it has tests.
     let (_, profile) = line.split_once("\"profile\":{")?;
@@ -75,14 +75,14 @@ fn test_program(root: &Path, line: &str) -> Option<Program> {
     let kind = after("\"kind\":[\"")?;
     let target = if kind == "test" { after("\"name\":\"")? } else { kind };
     let name = format!("{} {target}", directory.strip_prefix(root).unwrap_or(&directory).display());
-    Some(Program { name, path: PathBuf::from(after("\"executable\":\"")?), directory })
+    Some(TestProgram { name, path: PathBuf::from(after("\"executable\":\"")?), directory })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn artifact(kind: &str, test: bool, executable: &str) -> Option<Program> {
+    fn artifact(kind: &str, test: bool, executable: &str) -> Option<TestProgram> {
         let line = format!(
             "{{\"reason\":\"compiler-artifact\",\"manifest_path\":\"/w/crates/core/Cargo.toml\",\"target\":{{\"kind\":[\"{kind}\"],\
              \"name\":\"c\",\"test\":true}},\"profile\":{{\"opt_level\":\"0\",\"test\":{test}}},\"executable\":{executable}}}"
@@ -92,8 +92,11 @@ mod tests {
 
     #[test]
     fn a_test_program_is_named_by_its_crate_and_target() {
-        let expected =
-            Program { name: "crates/core lib".into(), path: "/w/t/c-1f".into(), directory: "/w/crates/core".into() };
+        let expected = TestProgram {
+            name: "crates/core lib".into(),
+            path: "/w/t/c-1f".into(),
+            directory: "/w/crates/core".into(),
+        };
         assert_eq!(artifact("lib", true, "\"/w/t/c-1f\""), Some(expected));
         assert_eq!(artifact("test", true, "\"/w/t/c-2e\"").map(|program| program.name), Some("crates/core c".into()));
     }

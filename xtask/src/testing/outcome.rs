@@ -11,7 +11,7 @@ const SUMMARY_WIDTH: usize = 300;
 
 /// The results of some tests.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Outcome {
+pub struct TestResults {
     pub passed: usize,
     /// The name of each test and its output.
     pub failed: Vec<(String, String)>,
@@ -19,10 +19,10 @@ pub struct Outcome {
     pub skipped: Vec<(String, String)>,
 }
 
-impl Outcome {
+impl TestResults {
     /// Reads the output of a program that was asked to run `expected` tests. Unless each is accounted for, the program has failed.
-    pub fn of_harness(program: &str, expected: usize, status: ExitStatus, output: &str) -> Outcome {
-        let mut outcome = Outcome { passed: passed_count(output).unwrap_or(0), ..Outcome::default() };
+    pub fn of_harness(program: &str, expected: usize, status: ExitStatus, output: &str) -> TestResults {
+        let mut outcome = TestResults { passed: passed_count(output).unwrap_or(0), ..TestResults::default() };
         let (sections, list) = output.rsplit_once("\nfailures:\n").unwrap_or_default();
         let not_passed: Vec<&str> = list.lines().map_while(|line| line.strip_prefix("    ")).collect();
         for name in &not_passed {
@@ -40,8 +40,8 @@ impl Outcome {
     }
 
     /// Reads the output of a program that ran one test without capturing its output.
-    pub fn of_one_test(name: String, status: ExitStatus, output: &str) -> Outcome {
-        let mut outcome = Outcome::default();
+    pub fn of_one_test(name: String, status: ExitStatus, output: &str) -> TestResults {
+        let mut outcome = TestResults::default();
         if status.success() && passed_count(output) == Some(1) {
             outcome.passed = 1;
         } else {
@@ -64,7 +64,7 @@ impl Outcome {
     }
 
     /// Merges other results into these.
-    pub fn add(&mut self, other: Outcome) {
+    pub fn add(&mut self, other: TestResults) {
         self.passed += other.passed;
         self.failed.extend(other.failed);
         self.skipped.extend(other.skipped);
@@ -72,7 +72,7 @@ impl Outcome {
 
     /// Returns whether no test has been recorded.
     pub fn is_empty(&self) -> bool {
-        *self == Outcome::default()
+        *self == TestResults::default()
     }
 
     /// The whole output of each failed test, and the counts.
@@ -144,7 +144,7 @@ mod tests {
 
     #[test]
     fn a_skipped_test_is_neither_passed_nor_failed_and_hides_no_failure() {
-        let outcome = Outcome::of_harness("p", 4, exit(101), MIXED);
+        let outcome = TestResults::of_harness("p", 4, exit(101), MIXED);
         assert_eq!(outcome.skipped, [("p: c".to_owned(), "etcd is not installed".to_owned())]);
         assert_eq!(outcome.failed.iter().map(|(name, _)| name).collect::<Vec<_>>(), ["p: b", "p: d"]);
         assert_eq!(outcome.failed[0].1, "thread 'b' (7) panicked at b.rs:1:1:\nno page\n---- alpha\nlog");
@@ -161,18 +161,21 @@ mod tests {
 
     #[test]
     fn a_program_passes_only_if_it_reports_every_test_and_exits_with_0() {
-        assert_eq!(Outcome::of_harness("p", 2, exit(0), GREEN), Outcome { passed: 2, ..Outcome::default() });
+        assert_eq!(
+            TestResults::of_harness("p", 2, exit(0), GREEN),
+            TestResults { passed: 2, ..TestResults::default() }
+        );
         let killed = ExitStatus::from_raw(9);
         for (expected, status, output) in
             [(3, exit(0), GREEN), (2, exit(1), GREEN), (1, exit(0), ""), (2, killed, "test a ... ok\n")]
         {
-            assert_eq!(Outcome::of_harness("p", expected, status, output).failed.len(), 1, "{status}: {output}");
+            assert_eq!(TestResults::of_harness("p", expected, status, output).failed.len(), 1, "{status}: {output}");
         }
     }
 
     #[test]
     fn a_test_that_runs_alone_has_the_same_three_results() {
-        let counts = |code, output| Outcome::of_one_test("t".into(), exit(code), output).counts();
+        let counts = |code, output| TestResults::of_one_test("t".into(), exit(code), output).counts();
         assert_eq!(counts(0, "test result: ok. 1 passed; 0 failed\n"), "1 passed, 0 failed, 0 skipped");
         assert_eq!(counts(0, "test result: ok. 0 passed; 0 failed\n"), "0 passed, 1 failed, 0 skipped");
         assert_eq!(counts(101, "thread 't' panicked at t.rs:1:1:\nno page\n"), "0 passed, 1 failed, 0 skipped");

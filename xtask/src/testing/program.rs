@@ -1,6 +1,6 @@
 //! Lists and runs the tests of one test program.
 
-use super::outcome::Outcome;
+use super::outcome::TestResults;
 use crate::earlier::run;
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader, Write};
@@ -16,7 +16,7 @@ const END_MARK: &str = "\0ended";
 
 /// A test program that cargo has built.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Program {
+pub struct TestProgram {
     /// The directory of its crate and its target, as `crates/systole daemons` or `crates/core lib`.
     pub name: String,
     pub path: PathBuf,
@@ -31,7 +31,7 @@ pub struct TestList {
     pub ignored: Vec<String>,
 }
 
-impl Program {
+impl TestProgram {
     /// Returns whether the program's tests start real processes.
     pub fn starts_processes(&self) -> bool {
         STARTS_PROCESSES.iter().any(|directory| self.name.starts_with(directory))
@@ -86,10 +86,10 @@ impl Launcher {
     ///
     /// # Errors
     /// The program does not start.
-    pub fn run_together(&self, program: &Program, names: &[String]) -> Result<Outcome> {
+    pub fn run_together(&self, program: &TestProgram, names: &[String]) -> Result<TestResults> {
         // Without a name the harness would run all tests.
         if names.is_empty() {
-            return Ok(Outcome::default());
+            return Ok(TestResults::default());
         }
         let mut command = self.command(program, names)?;
         if program.starts_processes() && std::env::var_os("RUST_TEST_THREADS").is_none() {
@@ -99,7 +99,7 @@ impl Launcher {
         let is_progress =
             |line: &str| line.starts_with("test ") && (line.ends_with(" ok") || line.ends_with(" seconds"));
         let (status, output) = capture(command, is_progress)?;
-        let outcome = Outcome::of_harness(&program.name, names.len(), status, &output);
+        let outcome = TestResults::of_harness(&program.name, names.len(), status, &output);
         print!("{}", outcome.details(&program.name));
         Ok(outcome)
     }
@@ -108,14 +108,14 @@ impl Launcher {
     ///
     /// # Errors
     /// The program does not start.
-    pub fn run_alone(&self, program: &Program, name: &str) -> Result<Outcome> {
+    pub fn run_alone(&self, program: &TestProgram, name: &str) -> Result<TestResults> {
         let mut command = self.command(program, &[name.to_owned()])?;
         command.arg("--nocapture");
         let (status, output) = capture(command, |line| !line.starts_with("test result: "))?;
-        Ok(Outcome::of_one_test(format!("{}: {name}", program.name), status, &output))
+        Ok(TestResults::of_one_test(format!("{}: {name}", program.name), status, &output))
     }
 
-    fn command(&self, program: &Program, names: &[String]) -> Result<Command> {
+    fn command(&self, program: &TestProgram, names: &[String]) -> Result<Command> {
         let mut words: Vec<&str> = self.prefix.iter().map(String::as_str).collect();
         if !program.starts_processes() {
             words.extend(["nice", "-n", "10"]);
@@ -181,13 +181,13 @@ mod tests {
             assert!(message.is_empty(), "{message}");
             return Ok(());
         }
-        let program = Program { name: "xtask bin".into(), path: std::env::current_exe()?, directory: ".".into() };
+        let program = TestProgram { name: "xtask bin".into(), path: std::env::current_exe()?, directory: ".".into() };
         let name = "testing::program::tests::the_real_harness_is_read_correctly".to_owned();
         assert!(program.list()?.ordinary.contains(&name));
         for (message, expected) in [("", (1, 0, 0)), ("no page", (0, 1, 0)), ("SKIPPED: no tool", (0, 0, 1))] {
             let launcher = Launcher { prefix: Vec::new(), environment: vec![(NESTED, message.to_owned())] };
             let (status, output) = capture(launcher.command(&program, std::slice::from_ref(&name))?, |_| false)?;
-            let outcome = Outcome::of_harness(&program.name, 1, status, &output);
+            let outcome = TestResults::of_harness(&program.name, 1, status, &output);
             assert_eq!((outcome.passed, outcome.failed.len(), outcome.skipped.len()), expected, "{output}");
         }
         Ok(())

@@ -15,7 +15,7 @@ pub enum Tier {
 
 /// One line of the table.
 #[derive(Debug)]
-struct Rule<'a> {
+struct TierRule<'a> {
     program: &'a str,
     /// The beginning of the names of its tests; empty for all tests of the program.
     prefix: &'a str,
@@ -31,10 +31,10 @@ impl Tier {
         self.select_by(&parse(TABLE)?, program, tests)
     }
 
-    fn select_by(self, rules: &[Rule<'_>], program: &str, mut tests: Vec<String>) -> Result<Vec<String>> {
-        let rules: Vec<&Rule<'_>> = rules.iter().filter(|rule| rule.program == program).collect();
+    fn select_by(self, rules: &[TierRule<'_>], program: &str, mut tests: Vec<String>) -> Result<Vec<String>> {
+        let rules: Vec<&TierRule<'_>> = rules.iter().filter(|rule| rule.program == program).collect();
         // Otherwise a renamed test would silently change its tier.
-        for Rule { prefix, .. } in &rules {
+        for TierRule { prefix, .. } in &rules {
             ensure!(tests.iter().any(|test| test.starts_with(prefix)), "xtask/tiers.txt: no test begins with {prefix}");
         }
         tests.retain(|test| {
@@ -51,13 +51,13 @@ impl Tier {
 /// # Errors
 /// The table names a test program that is not among `programs`.
 pub fn check_programs(programs: &[&str]) -> Result<()> {
-    for Rule { program, .. } in parse(TABLE)? {
+    for TierRule { program, .. } in parse(TABLE)? {
         ensure!(programs.contains(&program), "xtask/tiers.txt: there is no test program [{program}]");
     }
     Ok(())
 }
 
-fn parse(table: &str) -> Result<Vec<Rule<'_>>> {
+fn parse(table: &str) -> Result<Vec<TierRule<'_>>> {
     let (mut rules, mut heading) = (Vec::new(), None);
     for line in table.lines().map(|line| line.split('#').next().unwrap_or_default().trim()) {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
@@ -72,7 +72,7 @@ fn parse(table: &str) -> Result<Vec<Rule<'_>>> {
             _ => bail!("xtask/tiers.txt: expected quick, full or both and a test name, found: {line}"),
         };
         let program = heading.with_context(|| format!("xtask/tiers.txt: missing [program] heading before: {line}"))?;
-        rules.push(Rule { program, prefix: prefix.trim_end_matches('*'), tiers });
+        rules.push(TierRule { program, prefix: prefix.trim_end_matches('*'), tiers });
     }
     Ok(rules)
 }

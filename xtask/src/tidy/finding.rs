@@ -4,7 +4,7 @@ use std::fmt;
 
 /// One breach of a rule, printed as one line so that editors can jump to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct TidyViolation {
     /// Path below the workspace, with slashes.
     pub path: String,
     /// The line number, starting at 1.
@@ -17,7 +17,7 @@ pub struct Finding {
     pub fix: String,
 }
 
-impl fmt::Display for Finding {
+impl fmt::Display for TidyViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}; why: {}; fix: {}", self.path, self.line, self.what, self.why, self.fix)
     }

@@ -11,14 +11,14 @@ mod testing;
 use anyhow::Result;
 use std::path::Path;
 use std::process::ExitCode;
-use tree::Tree;
+use tree::SourceTree;
 
 /// Applies every rule to the files under `root`, and prints one line per violation.
 ///
 /// # Errors
 /// The files cannot be read. Violations give a non-zero exit status instead.
 pub fn main(root: &Path) -> Result<ExitCode> {
-    let tree = Tree::read(root)?;
+    let tree = SourceTree::read(root)?;
     let findings = rules::all(&tree);
     for finding in &findings {
         println!("{finding}");

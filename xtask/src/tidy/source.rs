@@ -10,7 +10,7 @@ pub use mask::mask;
 
 /// An analysed Rust file.
 #[derive(Debug)]
-pub struct Source {
+pub struct RustSource {
     /// The lines with comments, strings and characters blanked; columns as in the file.
     pub code: Vec<String>,
     /// Whether each line belongs to a test.
@@ -19,9 +19,9 @@ pub struct Source {
     pub uses: Vec<(usize, String)>,
 }
 
-impl Source {
+impl RustSource {
     /// Prepares a file; `path` tells whether all of it is a test.
-    pub fn new(path: &str, text: &str) -> Source {
+    pub fn new(path: &str, text: &str) -> RustSource {
         let masked = mask(text);
         let code: Vec<String> = masked.lines().map(str::to_owned).collect();
         let whole = is_test_path(path);
@@ -31,7 +31,7 @@ impl Source {
                 *line = true;
             }
         }
-        Source { uses: uses(&masked), code, test }
+        RustSource { uses: uses(&masked), code, test }
     }
 
     /// Returns the non-test lines, numbered from 1.

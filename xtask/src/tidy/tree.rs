@@ -1,6 +1,6 @@
 //! All text files of the workspace, read once.
 
-use super::source::Source;
+use super::source::RustSource;
 use anyhow::{Context, Result};
 use std::fs;
 use std::path::Path;
@@ -13,37 +13,37 @@ const ENDINGS: [&str; 14] =
 
 /// The workspace as text.
 #[derive(Debug, Default)]
-pub struct Tree {
+pub struct SourceTree {
     /// Sorted by path.
-    pub files: Vec<File>,
+    pub files: Vec<TextFile>,
     /// The paths of all other files, mostly images.
     pub others: Vec<String>,
 }
 
 /// One text file.
 #[derive(Debug)]
-pub struct File {
+pub struct TextFile {
     /// Path below the workspace, with slashes.
     pub path: String,
     pub text: String,
     /// Present for Rust files.
-    pub rust: Option<Source>,
+    pub rust: Option<RustSource>,
 }
 
-impl Tree {
+impl SourceTree {
     /// Reads all source and text files under `root`.
     ///
     /// # Errors
     /// A directory or file that cannot be read, by name.
-    pub fn read(root: &Path) -> Result<Tree> {
-        let mut tree = Tree::default();
+    pub fn read(root: &Path) -> Result<SourceTree> {
+        let mut tree = SourceTree::default();
         collect(root, "", &mut tree)?;
         tree.files.sort_by(|a, b| a.path.cmp(&b.path));
         Ok(tree)
     }
 
     /// The Rust files.
-    pub fn rust(&self) -> impl Iterator<Item = (&File, &Source)> {
+    pub fn rust(&self) -> impl Iterator<Item = (&TextFile, &RustSource)> {
         self.files.iter().filter_map(|file| file.rust.as_ref().map(|source| (file, source)))
     }
 
@@ -60,7 +60,7 @@ impl Tree {
     }
 }
 
-fn collect(directory: &Path, prefix: &str, tree: &mut Tree) -> Result<()> {
+fn collect(directory: &Path, prefix: &str, tree: &mut SourceTree) -> Result<()> {
     let entries = fs::read_dir(directory).with_context(|| format!("cannot list {}", directory.display()))?;
     for entry in entries {
         let entry = entry.with_context(|| format!("cannot list {}", directory.display()))?;
@@ -75,8 +75,8 @@ fn collect(directory: &Path, prefix: &str, tree: &mut Tree) -> Result<()> {
         } else if kind.is_file() && name != ".git" {
             let bytes = fs::read(entry.path()).with_context(|| format!("cannot read {}", entry.path().display()))?;
             let Ok(text) = String::from_utf8(bytes) else { continue };
-            let rust = name.ends_with(".rs").then(|| Source::new(&path, &text));
-            tree.files.push(File { path, text, rust });
+            let rust = name.ends_with(".rs").then(|| RustSource::new(&path, &text));
+            tree.files.push(TextFile { path, text, rust });
         }
     }
     Ok(())

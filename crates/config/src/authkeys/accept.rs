@@ -1,10 +1,10 @@
 //! Parses the `#@` settings of authkeys: `accept N` allows a weaker key, and `next N` marks the new key of a rotation.
 
-use super::lines::{Reader, at, number};
+use super::lines::{AuthkeysParser, at, number};
 use crate::diagnostic::Severity;
 use crate::suggest::nearest;
 use crate::tokens::ExtensionLine;
-use crate::words::Word;
+use crate::words::SourceWord;
 
 pub(super) const ACCEPT: &str = "accept";
 pub(super) const NEXT: &str = "next";
@@ -23,7 +23,7 @@ pub(super) fn is_known(line: &ExtensionLine) -> bool {
     line.tokens.first().is_some_and(|token| WORDS.contains(&token.word.text.as_str()))
 }
 
-impl Reader<'_> {
+impl AuthkeysParser<'_> {
     /// Parses a `#@` line. An unknown setting is an error after `#@`, and a note after `#@?`.
     pub(super) fn extension(&mut self, line: &ExtensionLine) {
         let (sign, maybe, found) = (&line.marker, line.optional, line.words());
@@ -61,7 +61,7 @@ impl Reader<'_> {
     }
 
     /// Rejects `#@` in the middle of a line: Heartbeat would silently skip it, and a reader would overlook it.
-    pub(super) fn trailing(&mut self, word: &Word, rest: &[Word]) {
+    pub(super) fn trailing(&mut self, word: &SourceWord, rest: &[SourceWord]) {
         if rest.iter().any(|w| w.text.starts_with("#@")) {
             let message = "a `#@` setting must be on a line of its own";
             self.report("extension-not-alone", word, message, "move the setting to a new line");

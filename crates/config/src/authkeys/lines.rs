@@ -2,13 +2,13 @@
 //! and keywords from the file.
 
 use super::accept::{WORDS, is_extension};
-use super::verdict::{Keyring, is_label, judge};
-use super::{AuthKeys, Key, Method};
-use crate::diagnostic::{Diagnostic, FileKind, Page, Place, Severity, too_many};
+use super::verdict::{Keyring, audit_keys, is_label};
+use super::{AuthKey, AuthKeys, AuthMethod};
+use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceLocation, SourceText, too_many};
 use crate::sources::SourceFile;
 use crate::suggest::nearest;
 use crate::tokens::ExtensionLine;
-use crate::words::{Word, blank, lines, words};
+use crate::words::{SourceWord, blank, lines, words};
 use std::ops::Range;
 use zeroize::Zeroizing;
 
@@ -20,12 +20,12 @@ const SEALED_DIGITS: usize = 64;
 
 /// Parses the file. Returns `None` if it has any error.
 pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) -> Option<AuthKeys> {
-    let page = Page { file: FileKind::Authkeys, path: &file.path, text: &file.text };
+    let page = SourceText { file: FileKind::Authkeys, path: &file.path, text: &file.text };
     let errors = |found: &[Diagnostic]| found.iter().filter(|d| d.severity == Severity::Error).count();
     let before = errors(found);
     permissions(page, file, my_uid, found);
     let mut reader =
-        Reader { page, found, active: None, tried: false, keys: Vec::new(), accept: Vec::new(), next: None };
+        AuthkeysParser { page, found, active: None, tried: false, keys: Vec::new(), accept: Vec::new(), next: None };
     for line in lines(&file.text) {
         if too_many(page, reader.found) {
             break;
@@ -40,7 +40,7 @@ pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>)
     keys.filter(|_| errors(found) == before)
 }
 
-fn permissions(page: Page<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) {
+fn permissions(page: SourceText<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) {
     let path = file.path.display();
     if file.mode & 0o077 != 0 {
         let may = match (file.mode & 0o044 != 0, file.mode & 0o022 != 0) {
@@ -63,13 +63,13 @@ fn permissions(page: Page<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<D
 
 /// Creates a diagnostic whose source line has its secret masked.
 pub(super) fn at(
-    page: Page<'_>,
+    page: SourceText<'_>,
     severity: Severity,
     code: &'static str,
     span: &Range<usize>,
     message: impl Into<String>,
 ) -> Diagnostic {
-    let mut place: Place = page.place(span, mask);
+    let mut place: SourceLocation = page.place(span, mask);
     let end = place.text.len();
     place.marked = place.marked.start.min(end)..place.marked.end.min(end);
     let place = Some(place).filter(|_| !page.text.is_empty());
@@ -102,22 +102,22 @@ fn mask(line: &[u8]) -> String {
     text
 }
 
-pub(super) struct Reader<'a> {
-    pub(super) page: Page<'a>,
+pub(super) struct AuthkeysParser<'a> {
+    pub(super) page: SourceText<'a>,
     pub(super) found: &'a mut Vec<Diagnostic>,
     active: Option<(u8, Range<usize>)>,
     /// The file has an `auth` line, whether valid or not.
     tried: bool,
-    keys: Vec<(Key, Range<usize>)>,
+    keys: Vec<(AuthKey, Range<usize>)>,
     pub(super) accept: Vec<(u8, Range<usize>)>,
     pub(super) next: Option<(u8, Range<usize>)>,
 }
 
-impl Reader<'_> {
+impl AuthkeysParser<'_> {
     pub(super) fn report(
         &mut self,
         code: &'static str,
-        word: &Word,
+        word: &SourceWord,
         message: impl Into<String>,
         label: impl Into<String>,
     ) {
@@ -125,7 +125,7 @@ impl Reader<'_> {
     }
 
     fn line(&mut self, bytes: &[u8], start: usize) {
-        for mut found in self.apart(words(bytes, start, blank)) {
+        for mut found in self.split_joined(words(bytes, start, blank)) {
             if let Some([first, rest @ ..]) = found.get(..) {
                 // Heartbeat treats any word that starts with `a` as `auth`.
                 if first.text.starts_with('a') {
@@ -138,7 +138,7 @@ impl Reader<'_> {
         }
     }
 
-    fn auth(&mut self, word: &Word, rest: &[Word]) {
+    fn auth(&mut self, word: &SourceWord, rest: &[SourceWord]) {
         self.tried = true;
         let Some(index) = rest.first().and_then(|w| number(&w.text)) else {
             return self.report(
@@ -170,7 +170,7 @@ impl Reader<'_> {
         self.active = Some((index, span));
     }
 
-    fn key(&mut self, word: &Word, rest: &[Word]) {
+    fn key(&mut self, word: &SourceWord, rest: &[SourceWord]) {
         let Some(index) = number(&word.text) else {
             return self.report(
                 "bad-key-number",
@@ -188,10 +188,10 @@ impl Reader<'_> {
             );
         };
         let method = match method_word.text.as_str() {
-            "crc" => Method::Crc,
-            "md5" => Method::Md5,
-            "sha1" => Method::Sha1,
-            "sealed" => Method::Sealed,
+            "crc" => AuthMethod::Crc,
+            "md5" => AuthMethod::Md5,
+            "sha1" => AuthMethod::Sha1,
+            "sealed" => AuthMethod::Sealed,
             other => {
                 let label = nearest(other, METHODS)
                     .map_or("unknown method".to_owned(), |near| format!("did you mean `{near}`?"));
@@ -204,14 +204,14 @@ impl Reader<'_> {
             }
         };
         let secret = rest.get(1).map_or(&b""[..], |w| self.page.text.get(w.span.clone()).unwrap_or_default());
-        let behind = if method == Method::Crc { 1 } else { 2 };
+        let behind = if method == AuthMethod::Crc { 1 } else { 2 };
         self.trailing(word, rest.get(behind..).unwrap_or_default());
         let remark = secret.starts_with(b"#");
-        if let Some((code, message, label)) = unfit(method, secret) {
+        if let Some((code, message, label)) = secret_error(method, secret) {
             return self.report(code, method_word, format!("key {index} {message}"), label);
         }
         // `sha1sum` prints a dash after the hash when it reads from a pipe.
-        let harmless = |w: &Word| w.text.starts_with('#') || matches!(w.text.as_str(), "-" | "*-");
+        let harmless = |w: &SourceWord| w.text.starts_with('#') || matches!(w.text.as_str(), "-" | "*-");
         if rest.get(2).is_some_and(|w| !harmless(w)) && !remark && !is_label(secret) {
             let message =
                 format!("the text after the secret of key {index} is ignored; a secret cannot contain spaces");
@@ -221,15 +221,16 @@ impl Reader<'_> {
             return self.report("key-twice", word, format!("duplicate key number {index}"), "use a different number");
         }
         let secret = match method {
-            Method::Crc => Vec::new(),
-            Method::Md5 | Method::Sha1 => secret.to_vec(),
-            Method::Sealed => secret.to_ascii_lowercase(),
+            AuthMethod::Crc => Vec::new(),
+            AuthMethod::Md5 | AuthMethod::Sha1 => secret.to_vec(),
+            AuthMethod::Sealed => secret.to_ascii_lowercase(),
         };
-        self.keys.push((Key { index, method, secret: Zeroizing::new(secret) }, word.span.start..method_word.span.end));
+        self.keys
+            .push((AuthKey { index, method, secret: Zeroizing::new(secret) }, word.span.start..method_word.span.end));
     }
 
     fn finish(self) -> Option<AuthKeys> {
-        let Reader { page, found, active, tried, keys, accept, next } = self;
+        let AuthkeysParser { page, found, active, tried, keys, accept, next } = self;
         let whole = |code, message: &str| at(page, Severity::Error, code, &(0..0), message);
         let Some((active, span)) = active else {
             if tried {
@@ -267,7 +268,7 @@ impl Reader<'_> {
             );
             return None;
         }
-        judge(page, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
+        audit_keys(page, &Keyring { active, keys: &keys, accept: &accept, next: next.as_ref() }, found);
         if let Some((_, key)) = keys.iter().find(|(key, at)| key.index == active && at.start < span.start) {
             let message =
                 format!("Heartbeat requires `auth {active}` to come before its key; Systole accepts either order");
@@ -282,15 +283,15 @@ impl Reader<'_> {
 
 /// Validates a secret for its method. On failure, returns the diagnostic code, the text that follows "key N", and a
 /// label.
-fn unfit(method: Method, secret: &[u8]) -> Option<(&'static str, String, String)> {
+fn secret_error(method: AuthMethod, secret: &[u8]) -> Option<(&'static str, String, String)> {
     let (code, message, label) = match method {
-        Method::Crc if secret.is_empty() || secret.starts_with(b"#") => return None,
-        Method::Crc => {
+        AuthMethod::Crc if secret.is_empty() || secret.starts_with(b"#") => return None,
+        AuthMethod::Crc => {
             ("crc-with-key", "uses crc, which takes no secret".into(), "use sha1, or remove the secret".into())
         }
         _ if secret.is_empty() => ("no-key", "has no secret".into(), format!("expected: 1 {method} KEY")),
-        Method::Md5 | Method::Sha1 => return None,
-        Method::Sealed => {
+        AuthMethod::Md5 | AuthMethod::Sha1 => return None,
+        AuthMethod::Sealed => {
             let what = match secret.iter().position(|byte| !byte.is_ascii_hexdigit()) {
                 Some(place) => format!("character {} is not a hex digit", place + 1),
                 None if secret.len() == SEALED_DIGITS => return None,

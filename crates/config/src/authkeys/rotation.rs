@@ -3,7 +3,7 @@
 //! preserved. `systole keys rotate` decides when to take each step.
 
 use super::lines::number;
-use super::{AuthKeys, Key, parse};
+use super::{AuthKey, AuthKeys, parse};
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
 use crate::sources::SourceFile;
 use crate::text;
@@ -31,21 +31,21 @@ pub enum RotationError {
 
 /// A valid authkeys file that can be edited for a key rotation.
 #[derive(Debug)]
-pub struct Rotation {
+pub struct KeyRotation {
     /// The file, converted to UTF-8.
     file: SourceFile,
     keys: AuthKeys,
 }
 
-impl Rotation {
+impl KeyRotation {
     /// Parses authkeys for editing.
     ///
     /// # Errors
     /// Returns the first error in the file.
-    pub fn of(file: &SourceFile, my_uid: u32) -> Result<Rotation, RotationError> {
+    pub fn of(file: &SourceFile, my_uid: u32) -> Result<KeyRotation, RotationError> {
         let mut found: Vec<Diagnostic> = Vec::new();
         let plain = text::plain(file, FileKind::Authkeys, &mut found);
-        let read = plain.and_then(|file| Some(Rotation { keys: parse(&file, my_uid, &mut found)?, file }));
+        let read = plain.and_then(|file| Some(KeyRotation { keys: parse(&file, my_uid, &mut found)?, file }));
         let first = found.into_iter().find(|found| found.severity == Severity::Error);
         read.ok_or_else(|| first.map_or(RotationError::NoKey, |error| RotationError::Invalid(error.into())))
     }
@@ -54,13 +54,13 @@ impl Rotation {
     ///
     /// # Errors
     /// The line is not a valid key line.
-    pub fn handed(line: &[u8]) -> Result<Key, RotationError> {
+    pub fn parse_key_line(line: &[u8]) -> Result<AuthKey, RotationError> {
         let file = |text: Vec<u8>| SourceFile { path: "the line".into(), text: text.into(), mode: 0o600, uid: 0 };
         let line =
             text::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new()).ok_or(RotationError::NotText)?.text;
         let index = lines(&line).find_map(|line| key_number(line.bytes)).ok_or(RotationError::NoKeyNumber)?;
         let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
-        let rotation = Rotation::of(&file([format!("auth {index}\n").as_bytes(), line].concat()), 0)?;
+        let rotation = KeyRotation::of(&file([format!("auth {index}\n").as_bytes(), line].concat()), 0)?;
         rotation.keys.active_key().cloned().ok_or(RotationError::NoKey)
     }
 
@@ -70,7 +70,7 @@ impl Rotation {
     }
 
     /// Returns the new key of a rotation in progress.
-    pub fn next(&self) -> Option<&Key> {
+    pub fn next(&self) -> Option<&AuthKey> {
         self.keys.keys.iter().find(|key| Some(key.index) == self.keys.next)
     }
 
@@ -85,7 +85,7 @@ impl Rotation {
     ///
     /// # Errors
     /// Another key already uses the new key's number.
-    pub fn accepting(&self, new: &Key) -> Result<Text, RotationError> {
+    pub fn accepting(&self, new: &AuthKey) -> Result<Text, RotationError> {
         let replaced = self.keys.next.filter(|next| *next != self.keys.active);
         let stays = |index: u8| Some(index) != replaced;
         if self.keys.keys.iter().any(|key| key.index == new.index && stays(key.index)) {
@@ -97,7 +97,7 @@ impl Rotation {
     }
 
     /// Step 2: signs with the new key. All previously accepted keys remain accepted.
-    pub fn signing(&self, new: &Key) -> Text {
+    pub fn signing(&self, new: &AuthKey) -> Text {
         let accepted =
             self.keys.protection().into_iter().flat_map(|keys| [keys.signs].into_iter().chain(keys.accepted));
         let weaker = accepted.filter(|key| key.method.is_weaker_than(new.method)).map(|key| key.index);
@@ -105,7 +105,7 @@ impl Rotation {
     }
 
     /// Step 3: removes every key except the new one.
-    pub fn alone(&self, new: &Key) -> Text {
+    pub fn without_old_keys(&self, new: &AuthKey) -> Text {
         self.text(new.index, |index| index == new.index, b"", std::iter::empty(), None)
     }
 

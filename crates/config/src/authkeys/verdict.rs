@@ -2,8 +2,8 @@
 //! numbers and method names from the file.
 
 use super::lines::{MAKE_KEY, at};
-use super::{Key, Method};
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use super::{AuthKey, AuthMethod};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -33,14 +33,14 @@ const EXAMPLES: [&str; 13] = [
 /// The parsed keys and settings, with their positions in the file.
 pub(super) struct Keyring<'a> {
     pub active: u8,
-    pub keys: &'a [(Key, Range<usize>)],
+    pub keys: &'a [(AuthKey, Range<usize>)],
     /// The `#@ accept N` settings.
     pub accept: &'a [(u8, Range<usize>)],
     pub next: Option<&'a (u8, Range<usize>)>,
 }
 
 /// Runs all checks. The signing key must be among the keys.
-pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
+pub(super) fn audit_keys(page: SourceText<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnostic>) {
     let Some((signs, _)) = ring.keys.iter().find(|(key, _)| key.index == ring.active) else { return };
     for (key, span) in ring.keys {
         if key.method.is_weaker_than(signs.method) {
@@ -50,7 +50,7 @@ pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnost
             } else {
                 weaker_refused(page, key, signs, span)
             });
-        } else if key.method == Method::Crc {
+        } else if key.method == AuthMethod::Crc {
             found.push(crc(page, ring, key, span));
         }
     }
@@ -62,7 +62,7 @@ pub(super) fn judge(page: Page<'_>, ring: &Keyring<'_>, found: &mut Vec<Diagnost
 }
 
 /// Builds the warning for a crc key when the signing key is crc too.
-fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Diagnostic {
+fn crc(page: SourceText<'_>, ring: &Keyring<'_>, key: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let message = "crc provides no authentication: any host on this network can move or stop your services";
     let active = key.index == ring.active;
     let label = if active {
@@ -81,9 +81,9 @@ fn crc(page: Page<'_>, ring: &Keyring<'_>, key: &Key, span: &Range<usize>) -> Di
         .suggest(format!("{} sealed KEY", key.index))
 }
 
-fn weaker_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+fn weaker_accepted(page: SourceText<'_>, key: &AuthKey, signs: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let (code, who) = match key.method {
-        Method::Crc => ("crc-accepted", "any host on this network"),
+        AuthMethod::Crc => ("crc-accepted", "any host on this network"),
         _ => ("open-key-accepted", "anyone with the weaker key"),
     };
     let message = format!(
@@ -99,9 +99,9 @@ fn weaker_accepted(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) 
     )
 }
 
-fn weaker_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -> Diagnostic {
+fn weaker_refused(page: SourceText<'_>, key: &AuthKey, signs: &AuthKey, span: &Range<usize>) -> Diagnostic {
     let (code, why) = match key.method {
-        Method::Crc => ("crc-refused", "accepting it would bypass authentication"),
+        AuthMethod::Crc => ("crc-refused", "accepting it would bypass authentication"),
         _ => ("open-key-refused", "accepting it would bypass encryption"),
     };
     let message = format!(
@@ -119,12 +119,18 @@ fn weaker_refused(page: Page<'_>, key: &Key, signs: &Key, span: &Range<usize>) -
 }
 
 /// Reports an `#@ accept` line that refers to no key, or is redundant.
-fn accept(page: Page<'_>, ring: &Keyring<'_>, signs: &Key, index: u8, span: &Range<usize>) -> Option<Diagnostic> {
+fn accept(
+    page: SourceText<'_>,
+    ring: &Keyring<'_>,
+    signs: &AuthKey,
+    index: u8,
+    span: &Range<usize>,
+) -> Option<Diagnostic> {
     let Some((key, _)) = ring.keys.iter().find(|(key, _)| key.index == index) else {
         return Some(no_such_key(page, ring, ("accept", "accept-no-such-key"), index, span));
     };
     let message = match (key.method, signs.method) {
-        (Method::Crc, Method::Crc) => {
+        (AuthMethod::Crc, AuthMethod::Crc) => {
             format!("this `#@ accept` line is redundant: key {index} is always accepted while the signing key is crc")
         }
         (method, signs) if method.is_weaker_than(signs) => return None,
@@ -137,7 +143,7 @@ fn accept(page: Page<'_>, ring: &Keyring<'_>, signs: &Key, index: u8, span: &Ran
 }
 
 /// Reports an unfinished key rotation.
-fn next(page: Page<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
+fn next(page: SourceText<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> Diagnostic {
     if ring.keys.iter().all(|(key, _)| key.index != index) {
         return no_such_key(page, ring, ("next", "next-no-such-key"), index, span);
     }
@@ -147,7 +153,7 @@ fn next(page: Page<'_>, ring: &Keyring<'_>, index: u8, span: &Range<usize>) -> D
 }
 
 fn no_such_key(
-    page: Page<'_>,
+    page: SourceText<'_>,
     ring: &Keyring<'_>,
     (word, code): (&str, &'static str),
     index: u8,
@@ -158,8 +164,8 @@ fn no_such_key(
         .label(format!("defined keys: {}", numbers.join(", ")))
 }
 
-fn secrets(page: Page<'_>, keys: &[(Key, Range<usize>)], found: &mut Vec<Diagnostic>) {
-    let keyed: Vec<&(Key, Range<usize>)> = keys.iter().filter(|(key, _)| key.method != Method::Crc).collect();
+fn secrets(page: SourceText<'_>, keys: &[(AuthKey, Range<usize>)], found: &mut Vec<Diagnostic>) {
+    let keyed: Vec<&(AuthKey, Range<usize>)> = keys.iter().filter(|(key, _)| key.method != AuthMethod::Crc).collect();
     for (position, (key, span)) in keyed.iter().enumerate() {
         if let Some(why) = weakness(key.secret()) {
             let message = format!("the secret of key {} {why}", key.index);

@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 
-fn page(text: &str) -> Page<'_> {
-    Page { file: FileKind::HaCf, path: Path::new("ha.cf"), text: text.as_bytes() }
+fn page(text: &str) -> SourceText<'_> {
+    SourceText { file: FileKind::HaCf, path: Path::new("ha.cf"), text: text.as_bytes() }
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn times_are_exact() {
 }
 
 #[test]
-fn what_is_no_time() {
+fn invalid_durations_are_rejected() {
     for (text, why) in [
         ("", TimeError::NotANumber),
         (".", TimeError::NotANumber),

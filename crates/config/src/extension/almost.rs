@@ -2,11 +2,11 @@
 //! They remain comments. `##@` and `# #@` get no warning, because they are the way to disable a setting.
 
 use super::fence::is_secret;
-use super::table::{EXTENSIONS, Place};
-use crate::diagnostic::{Diagnostic, FileKind, Page, Severity, too_many};
+use super::table::{EXTENSIONS, SettingScope};
+use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText, too_many};
 use crate::suggest::nearest;
 use crate::tokens::{ExtensionLine, name_and_value};
-use crate::words::{Line, blank, lines, printable, words};
+use crate::words::{SourceLine, blank, lines, printable, words};
 use std::ops::Range;
 
 const LONG_WORD: usize = 7;
@@ -17,7 +17,7 @@ const WRONG_SIGNS: [char; 4] = ['!', '$', '%', '&'];
 const SENSITIVE: [&str; 7] = ["fence", "notify", "stonith", "stonith_host", "env", "respawn", "failfast"];
 
 /// Adds a warning for each comment in the file that looks like a setting.
-pub(crate) fn check(page: Page<'_>, found: &mut Vec<Diagnostic>) {
+pub(crate) fn check(page: SourceText<'_>, found: &mut Vec<Diagnostic>) {
     for line in lines(page.text) {
         let Some(comment) = comment(page, line) else { continue };
         let Some(length) = setting_name_end(&comment) else { continue };
@@ -30,7 +30,7 @@ pub(crate) fn check(page: Page<'_>, found: &mut Vec<Diagnostic>) {
 }
 
 /// Builds the warning. `setting` spans the comment up to the end of the setting's name.
-fn warning(page: Page<'_>, line: Line<'_>, setting: Range<usize>) -> Diagnostic {
+fn warning(page: SourceText<'_>, line: SourceLine<'_>, setting: Range<usize>) -> Diagnostic {
     const CODE: &str = "almost-extension";
     let message = "the comment in this line looks like a `#@` setting, but has no effect";
     let warning = if page.file == FileKind::Authkeys || may_contain_secret(&printable(line.bytes)) {
@@ -58,7 +58,7 @@ fn may_contain_secret(line: &str) -> bool {
 }
 
 /// Returns the comment at the end of the line. It has the same length in bytes as in the file.
-fn comment(page: Page<'_>, line: Line<'_>) -> Option<String> {
+fn comment(page: SourceText<'_>, line: SourceLine<'_>) -> Option<String> {
     if let Some(extension) = ExtensionLine::of(line) {
         return Some(extension.comment);
     }
@@ -81,10 +81,12 @@ fn setting_name_end(comment: &str) -> Option<usize> {
     let after_at_sign = text.trim_start_matches(is_gap).strip_prefix(AT_SIGNS);
     let rest = after_at_sign.or_else(|| text.strip_prefix(WRONG_SIGNS))?;
     let mut words = rest.split(is_gap).filter(|word| !word.is_empty());
-    let (name, places): (_, &[Place]) = match words.next()? {
-        resource if resource.ends_with(':') => (name_and_value(words.next()?)?.0, &[Place::Resource]),
-        word if let Some((name, _)) = name_and_value(word) => (name, &[Place::Group, Place::HaCf, Place::Services]),
-        word => (word, &[Place::HaCf, Place::Services, Place::Authkeys]),
+    let (name, places): (_, &[SettingScope]) = match words.next()? {
+        resource if resource.ends_with(':') => (name_and_value(words.next()?)?.0, &[SettingScope::Resource]),
+        word if let Some((name, _)) = name_and_value(word) => {
+            (name, &[SettingScope::Group, SettingScope::HaCf, SettingScope::Services])
+        }
+        word => (word, &[SettingScope::HaCf, SettingScope::Services, SettingScope::Authkeys]),
     };
     let mut known = EXTENSIONS.iter().filter(|word| places.contains(&word.place)).map(|word| word.name);
     // `# @wes` mentions a person, so a misspelt name matches only after `@` and a space, or if it is long.

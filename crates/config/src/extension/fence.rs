@@ -7,17 +7,19 @@ mod http;
 mod options;
 mod plug;
 
-pub use device::{Device, Fence, Http, Switch, Trust, Value, Way, is_secret};
+pub use device::{
+    FenceDevice, FenceMethod, HttpFenceConfig, NodeFence, PowerRequest, SecretValue, TlsTrust, is_secret,
+};
 pub use hide::has_lines;
 pub(crate) use hide::hide;
 pub use http::is_header;
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration;
-use crate::tokens::{ExtensionLine, Token};
-use crate::words::{Line, Word, blank, words};
+use crate::tokens::{ExtensionLine, SettingToken};
+use crate::words::{SourceLine, SourceWord, blank, words};
 use error::FenceSyntaxError;
-use options::Options;
+use options::FenceOptions;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
@@ -29,76 +31,81 @@ const DEADLINES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::f
 const PERIODS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(12 * 3600);
 /// Default timeouts. A power switch responds immediately and a cloud API within seconds, whereas fence agents log in
 /// first and then wait up to 20 s for the power state.
-const HTTP_WITHIN: Duration = Duration::from_secs(30);
-const PROGRAM_WITHIN: Duration = Duration::from_secs(60);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
+const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Agents that revoke a disk reservation key. The node would have to register that key at every start (unfencing).
-const NEED_THE_NODE: [&str; 2] = ["fence_scsi", "fence_mpath"];
+const NEED_UNFENCING: [&str; 2] = ["fence_scsi", "fence_mpath"];
 
 /// A syntactically valid fence line, not yet checked against the node list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Said {
-    pub whom: Whom,
-    pub device: Device,
+pub(crate) struct FenceLine {
+    pub whom: FenceTargets,
+    pub device: FenceDevice,
     /// The span of the device type. Diagnostics never show the text after it.
     pub kind: Range<usize>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Whom {
+pub(crate) enum FenceTargets {
     /// `#@ fence`: the node to fence.
-    Node(Word),
+    Node(SourceWord),
     /// `stonith_host`: the node that uses the device to fence all others.
-    OthersOf(Word),
+    OthersOf(SourceWord),
     All,
 }
 
 /// Parses a `#@ fence` line. Reports an error and returns `None` if it is invalid.
-pub(super) fn ha_cf(page: Page<'_>, word: &Word, values: &[Token], found: &mut Vec<Diagnostic>) -> Option<Said> {
+pub(super) fn ha_cf(
+    page: SourceText<'_>,
+    word: &SourceWord,
+    values: &[SettingToken],
+    found: &mut Vec<Diagnostic>,
+) -> Option<FenceLine> {
     let read = match values {
         _ if values.iter().any(|value| !value.word.clean) => Err((word, FenceSyntaxError::Unprintable)),
-        [Token { word: node, .. }, Token { word: kind, .. }, options @ ..]
+        [SettingToken { word: node, .. }, SettingToken { word: kind, .. }, options @ ..]
             if !node.text.contains('=') && !kind.text.contains(['=', ':', '@']) =>
         {
-            for doubt in options::doubts(options) {
+            for doubt in options::punctuation_warnings(options) {
                 let warning = page.at_masked(Severity::Warning, "literal-punctuation", &kind.span, doubt);
                 found.push(
                     warning.note("separate options with spaces; if the value is correct, put it in straight quotes"),
                 );
             }
-            let said = |device| Said { whom: Whom::Node(node.clone()), device, kind: kind.span.clone() };
+            let said = |device| FenceLine { whom: FenceTargets::Node(node.clone()), device, kind: kind.span.clone() };
             device(&kind.text, options).map(said).map_err(|why| (kind, why))
         }
         _ => Err((word, FenceSyntaxError::NoNodeOrType)),
     };
-    let fault = |(at, why): (&Word, FenceSyntaxError)| {
+    let fault = |(at, why): (&SourceWord, FenceSyntaxError)| {
         let message = format!("invalid fence device: {why}");
         found.push(page.at_masked(Severity::Error, CODE, &at.span, message).note(FORMS));
     };
     read.map_err(fault).ok()
 }
 
-fn device(kind: &str, options: &[Token]) -> Result<Device, FenceSyntaxError> {
+fn device(kind: &str, options: &[SettingToken]) -> Result<FenceDevice, FenceSyntaxError> {
     let program = if kind.starts_with('/') { kind.to_owned() } else { kind.to_ascii_lowercase() };
     let is_agent = program.starts_with('/') || (program.starts_with("fence_") && !program.contains('/'));
     if program != "http" && !is_agent {
         return Err(FenceSyntaxError::UnknownType);
     }
-    let mut options = Options::read(options)?;
+    let mut options = FenceOptions::read(options)?;
     let within = |time: String| duration::parse(&time).ok().filter(|time| DEADLINES.contains(time));
     let deadline =
         options.take_text(DEADLINE)?.map(|time| within(time).ok_or(FenceSyntaxError::Deadline)).transpose()?;
     let period = |time: String| duration::parse(&time).ok().filter(|time| PERIODS.contains(time));
     let every = options.take_text("every")?.map(|time| period(time).ok_or(FenceSyntaxError::Interval)).transpose()?;
     if !is_agent {
-        let way = Way::Http(http::read(options)?.into());
-        return Ok(Device { way, deadline: deadline.unwrap_or(HTTP_WITHIN), every });
+        let way = FenceMethod::Http(http::read(options)?.into());
+        return Ok(FenceDevice { method: way, deadline: deadline.unwrap_or(HTTP_TIMEOUT), every });
     }
     if options.0.iter().any(|(name, _)| name == "action" || name == "option") {
         return Err(FenceSyntaxError::Action);
     }
-    let way = Way::Agent { program, options: options.0 };
-    let device = Device { way, deadline: deadline.unwrap_or(PROGRAM_WITHIN), every };
-    if NEED_THE_NODE.contains(&device.kind()) {
+    let way = FenceMethod::Agent { program, options: options.0 };
+    let device = FenceDevice { method: way, deadline: deadline.unwrap_or(AGENT_TIMEOUT), every };
+    if NEED_UNFENCING.contains(&device.kind()) {
         return Err(FenceSyntaxError::NeedsUnfencing);
     }
     Ok(device)
@@ -106,22 +113,27 @@ fn device(kind: &str, options: &[Token]) -> Result<Device, FenceSyntaxError> {
 
 /// Parses `stonith TYPE FILE` or `stonith_host HOST TYPE PARAMETERS`. Commas are part of the parameters, so only
 /// whitespace separates words.
-pub(crate) fn stonith(page: Page<'_>, word: &Word, last: &Word, found: &mut Vec<Diagnostic>) -> Option<Said> {
+pub(crate) fn stonith(
+    page: SourceText<'_>,
+    word: &SourceWord,
+    last: &SourceWord,
+    found: &mut Vec<Diagnostic>,
+) -> Option<FenceLine> {
     let rest = page.text.get(word.span.end..last.span.end).unwrap_or_default();
     let rest = words(rest, word.span.end, blank);
-    let is_kind = |kind: &Word| {
+    let is_kind = |kind: &SourceWord| {
         let plain = |part: &str| part.starts_with(|c: char| c.is_ascii_alphanumeric());
         kind.text.split('/').all(plain) && kind.text.chars().all(|c| c.is_ascii_alphanumeric() || "/_-.".contains(c))
     };
     let read = match (word.text.as_str(), &rest[..]) {
         ("stonith", [kind, file]) if is_kind(kind) && file.text.starts_with('/') => {
-            Ok((Whom::All, kind, Value::File(file.text.as_str().into())))
+            Ok((FenceTargets::All, kind, SecretValue::File(file.text.as_str().into())))
         }
         ("stonith", _) => Err("expected: stonith TYPE /PATH/TO/PARAMETER-FILE"),
         (_, [host, kind, parameters @ ..]) if is_kind(kind) => {
-            let whom = if host.text == "*" { Whom::All } else { Whom::OthersOf(host.clone()) };
+            let whom = if host.text == "*" { FenceTargets::All } else { FenceTargets::OthersOf(host.clone()) };
             let parameters: Vec<&str> = parameters.iter().map(|word| word.text.as_str()).collect();
-            Ok((whom, kind, Value::Text(parameters.join(" "))))
+            Ok((whom, kind, SecretValue::Text(parameters.join(" "))))
         }
         _ => Err("expected: stonith_host HOST TYPE PARAMETERS (HOST may be `*` for all nodes)"),
     };
@@ -130,16 +142,19 @@ pub(crate) fn stonith(page: Page<'_>, word: &Word, last: &Word, found: &mut Vec<
         found.push(diagnostic.note(form).note("`stonith -L` lists the types, `stonith -t TYPE -n` their parameters"));
     };
     let (whom, kind, parameters) = read.map_err(fault).ok()?;
-    let device =
-        Device { way: Way::Stonith { kind: kind.text.clone(), parameters }, deadline: PROGRAM_WITHIN, every: None };
-    Some(Said { whom, device, kind: kind.span.clone() })
+    let device = FenceDevice {
+        method: FenceMethod::Stonith { kind: kind.text.clone(), parameters },
+        deadline: AGENT_TIMEOUT,
+        every: None,
+    };
+    Some(FenceLine { whom, device, kind: kind.span.clone() })
 }
 
 /// Detects the second half of a wrapped fence line. It may be the password, so it must not be quoted as an unknown
 /// directive.
-pub(crate) fn tail(page: Page<'_>, before: Line<'_>, line: Line<'_>) -> Option<Diagnostic> {
+pub(crate) fn tail(page: SourceText<'_>, before: SourceLine<'_>, line: SourceLine<'_>) -> Option<Diagnostic> {
     let above = before.extension().map_or(before.code().bytes, |(_, rest)| rest);
-    hide::shown(&String::from_utf8_lossy(above))?;
+    hide::safe_prefix_len(&String::from_utf8_lossy(above))?;
     let extension = ExtensionLine::of(line);
     let all = extension.as_ref().map_or_else(|| words(line.code().bytes, 0, blank), ExtensionLine::words);
     let first = all.into_iter().next()?.text;

@@ -1,11 +1,11 @@
 //! Handles the free-text values `follow=`, `check=` and `expect=`, in which a comma or quote may be intentional.
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::tokens::{Token, name_and_value};
-use crate::words::Word;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::tokens::{SettingToken, name_and_value};
+use crate::words::SourceWord;
 
 /// Returns the token's value. In free text, an ambiguous comma or quote is kept, with a warning.
-pub(super) fn word(page: Page<'_>, token: &Token, found: &mut Vec<Diagnostic>) -> Word {
+pub(super) fn word(page: SourceText<'_>, token: &SettingToken, found: &mut Vec<Diagnostic>) -> SourceWord {
     let (message, fix) = match name_and_value(&token.word.text) {
         Some(("expect", value)) if token.is_quoted() && !value.contains([' ', '\t', '"', '\'', ',']) => (
             "these quotes are part of the expected text, so the HTTP response must contain them",
@@ -18,11 +18,11 @@ pub(super) fn word(page: Page<'_>, token: &Token, found: &mut Vec<Diagnostic>) -
         _ => return token.word.clone(),
     };
     found.push(page.at(Severity::Warning, "literal-punctuation", &token.word.span, message).label(fix));
-    Word { text: token.raw.clone(), ..token.word.clone() }
+    SourceWord { text: token.raw.clone(), ..token.word.clone() }
 }
 
 /// Builds the error for an invalid value, hiding any URL that contains credentials.
-pub(super) fn bad_value(page: Page<'_>, word: &Word, message: &str) -> Diagnostic {
+pub(super) fn bad_value(page: SourceText<'_>, word: &SourceWord, message: &str) -> Diagnostic {
     match name_and_value(&word.text) {
         Some((name, value)) if value.contains("://") && value.contains('@') => {
             let span = word.span.start..word.span.start;

@@ -1,9 +1,9 @@
 //! Parses group names: `#@ name=shop`, `#@ name=Büro Süd`, `#@ name="Web shop"`.
 
-use super::table::{self, Place};
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::tokens::{Quotes, Token};
-use crate::words::Word;
+use super::table::{self, SettingScope};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::tokens::{Quotes, SettingToken};
+use crate::words::SourceWord;
 use std::iter::Peekable;
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
@@ -13,14 +13,14 @@ const LETTERS_MAX: usize = 64;
 /// Parses the name that starts in `first`. It ends at its closing quote, or before the next setting. After `#@?`
 /// (`maybe`), any word may be a setting of a newer version, so a name with spaces needs quotes.
 pub(super) fn read<'w>(
-    page: Page<'_>,
-    first: &Token,
-    rest: &mut Peekable<impl Iterator<Item = (&'w Word, &'w Token)>>,
+    page: SourceText<'_>,
+    first: &SettingToken,
+    rest: &mut Peekable<impl Iterator<Item = (&'w SourceWord, &'w SettingToken)>>,
     maybe: bool,
     found: &mut Vec<Diagnostic>,
 ) -> Option<String> {
     let mut parts: Vec<&str> = first.word.text.strip_prefix(WORD)?.split_whitespace().collect();
-    let is_part = |word: &str| !maybe && !word.contains(['=', ':']) && table::find(Place::Group, word).is_none();
+    let is_part = |word: &str| !maybe && !word.contains(['=', ':']) && table::find(SettingScope::Group, word).is_none();
     let mut last = first;
     while let Some((word, token)) =
         rest.next_if(|(word, _)| !last.is_quoted() && !last.ends_in_comma() && is_part(&word.text))

@@ -2,11 +2,11 @@
 
 mod hook;
 
-pub use hook::{Hook, HookFormat};
+pub use hook::{Webhook, WebhookFormat};
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::tokens::Token;
-use crate::words::Word;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::tokens::SettingToken;
+use crate::words::SourceWord;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -16,28 +16,28 @@ const RECEIVERS: usize = 16;
 /// A recipient of notifications.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Receiver {
+pub enum NotifyTarget {
     Mail(String),
-    Hook(Hook),
+    Hook(Webhook),
 }
 
-impl fmt::Display for Receiver {
+impl fmt::Display for NotifyTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Receiver::Mail(address) => f.write_str(address),
-            Receiver::Hook(hook) => hook.fmt(f),
+            NotifyTarget::Mail(address) => f.write_str(address),
+            NotifyTarget::Hook(hook) => hook.fmt(f),
         }
     }
 }
 
 /// Parses the recipients of one line. Reports errors and returns `None` if any recipient is invalid.
 pub(super) fn ha_cf(
-    page: Page<'_>,
-    word: &Word,
-    values: &[Token],
+    page: SourceText<'_>,
+    word: &SourceWord,
+    values: &[SettingToken],
     users: &[String],
     found: &mut Vec<Diagnostic>,
-) -> Option<Vec<Receiver>> {
+) -> Option<Vec<NotifyTarget>> {
     let example = "for example: #@ notify ops@example.org https://chat.example.org/hook";
     if values.is_empty() || values.len() > RECEIVERS {
         let message = format!("`#@ notify` needs 1 to {RECEIVERS} recipients");
@@ -45,7 +45,7 @@ pub(super) fn ha_cf(
         return None;
     }
     let mut all = Vec::new();
-    let values: Vec<Item> = values.iter().flat_map(items_of).collect();
+    let values: Vec<RecipientText> = values.iter().flat_map(items_of).collect();
     for (number, value) in (1..).zip(&values) {
         // Any recipient may contain a secret, so hide them all and identify the invalid one by its position.
         let tell = |severity, message: String| {
@@ -60,7 +60,7 @@ pub(super) fn ha_cf(
         }
         match receiver(&value.text) {
             Ok(receiver) => {
-                found.extend(doubt(&receiver, users).map(|why| tell(Severity::Warning, why)));
+                found.extend(delivery_warning(&receiver, users).map(|why| tell(Severity::Warning, why)));
                 all.push(receiver);
             }
             Err(why) => {
@@ -72,21 +72,21 @@ pub(super) fn ha_cf(
 }
 
 /// An unparsed recipient.
-struct Item {
+struct RecipientText {
     text: String,
     /// The text is a URL with a comma that may have been meant as a separator.
     has_doubtful_comma: bool,
 }
 
 /// Splits a token into recipients. A recipient never contains a space, so spaces separate even inside quotes.
-fn items_of(token: &Token) -> Vec<Item> {
+fn items_of(token: &SettingToken) -> Vec<RecipientText> {
     let words = token.word.text.split_whitespace().map(|word| word.trim_end_matches([',', ';']));
     words.flat_map(|word| split_at_commas(word, token.is_quoted())).collect()
 }
 
 /// Splits a word at the commas between receivers. The login, path and query of a URL can have commas of their own.
-fn split_at_commas(text: &str, is_quoted: bool) -> Vec<Item> {
-    let mut all: Vec<Item> = Vec::new();
+fn split_at_commas(text: &str, is_quoted: bool) -> Vec<RecipientText> {
+    let mut all: Vec<RecipientText> = Vec::new();
     for piece in text.split(',') {
         let is_address = piece.contains(['@', ':']) && receiver(piece).is_ok();
         let url = all.last().and_then(|last| last.text.split_once("://")).map(|(_, url)| url);
@@ -97,24 +97,24 @@ fn split_at_commas(text: &str, is_quoted: bool) -> Vec<Item> {
                 last.text.extend([",", piece]);
                 last.has_doubtful_comma |= (in_path || is_address) && !is_quoted;
             }
-            _ => all.push(Item { text: piece.to_owned(), has_doubtful_comma: false }),
+            _ => all.push(RecipientText { text: piece.to_owned(), has_doubtful_comma: false }),
         }
     }
     all
 }
 
-fn receiver(word: &str) -> Result<Receiver, &'static str> {
+fn receiver(word: &str) -> Result<NotifyTarget, &'static str> {
     let Some((scheme, rest)) = word.split_once(':') else { return mail(word) };
-    let hook = |url| Hook::parse(url).ok_or("expected a webhook URL such as https://HOST/PATH");
+    let hook = |url| Webhook::parse(url).ok_or("expected a webhook URL such as https://HOST/PATH");
     if let Some((name, url)) = word.split_once(['=', '+', ':'])
-        && let Some(format) = HookFormat::named(name)
+        && let Some(format) = WebhookFormat::named(name)
     {
         let hook =
             hook(url).or(Err("the webhook format must be followed by a full URL, as in ntfy=https://HOST/TOPIC"))?;
-        return Ok(Receiver::Hook(Hook { format, ..hook }));
+        return Ok(NotifyTarget::Hook(Webhook { format, ..hook }));
     }
     match scheme.to_ascii_lowercase().as_str() {
-        "http" | "https" => hook(word).map(Receiver::Hook),
+        "http" | "https" => hook(word).map(NotifyTarget::Hook),
         "mailto" => mail(rest),
         named if named.contains('=') => {
             Err("unknown webhook format; use slack, mattermost, teams, googlechat, discord, telegram, ntfy, \
@@ -126,18 +126,18 @@ fn receiver(word: &str) -> Result<Receiver, &'static str> {
 
 /// Returns why notifications are unlikely to reach this recipient. This is only a warning, because released versions
 /// accept such lines.
-fn doubt(receiver: &Receiver, users: &[String]) -> Option<String> {
+fn delivery_warning(receiver: &NotifyTarget, users: &[String]) -> Option<String> {
     match receiver {
-        Receiver::Hook(hook) => {
+        NotifyTarget::Hook(hook) => {
             Some(format!("{hook} will reject every notification: the URL must have the form {}", hook.incomplete()?))
         }
-        Receiver::Mail(user) if user.contains('.') && !user.contains('@') && !users.contains(user) => Some(
+        NotifyTarget::Mail(user) if user.contains('.') && !user.contains('@') && !users.contains(user) => Some(
             "this recipient is not an email address, a webhook URL or a local user; is `@` or `https://` missing?"
                 .to_owned(),
         ),
-        Receiver::Mail(user) => {
+        NotifyTarget::Mail(user) => {
             let name = user.trim_end_matches('=');
-            HookFormat::named(name)?;
+            WebhookFormat::named(name)?;
             Some(format!(
                 "`{user}` is treated as a local mail recipient; to select a webhook format, omit the space: \
                  {name}=https://..."
@@ -146,13 +146,13 @@ fn doubt(receiver: &Receiver, users: &[String]) -> Option<String> {
     }
 }
 
-fn mail(word: &str) -> Result<Receiver, &'static str> {
+fn mail(word: &str) -> Result<NotifyTarget, &'static str> {
     let (user, host) = word.rsplit_once('@').unwrap_or((word, "localhost"));
     let plain = |c: char| !c.is_control() && !c.is_whitespace() && !"<>()[]\",;:\\/@".contains(c);
     if user.is_empty() || host.is_empty() || !user.chars().chain(host.chars()).all(plain) {
         return Err("expected an email address (NAME@HOST) or a local user name");
     }
-    Ok(Receiver::Mail(word.to_owned()))
+    Ok(NotifyTarget::Mail(word.to_owned()))
 }
 
 #[cfg(test)]
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_format_comes_from_the_address_or_from_a_word() {
-        use HookFormat::*;
+        use WebhookFormat::*;
         for (word, format) in [
             ("https://hooks.slack.com/services/T0/B0/x", Slack),
             ("https://hooks.slack.com/triggers/T0/1/x", Json),
@@ -199,13 +199,13 @@ mod tests {
             ("json=https://ntfy.sh/x", Json),
         ] {
             let read = receiver(word);
-            let right = |hook: &Hook| hook.format == format && word.ends_with(&hook.url());
-            assert!(matches!(&read, Ok(Receiver::Hook(hook)) if right(hook)), "{word}: {read:?}");
-            assert_eq!(read.map(|read| doubt(&read, &[])), Ok(None));
+            let right = |hook: &Webhook| hook.format == format && word.ends_with(&hook.url());
+            assert!(matches!(&read, Ok(NotifyTarget::Hook(hook)) if right(hook)), "{word}: {read:?}");
+            assert_eq!(read.map(|read| delivery_warning(&read, &[])), Ok(None));
         }
-        assert_eq!(receiver("slack+ops@example.org"), Ok(Receiver::Mail("slack+ops@example.org".into())));
+        assert_eq!(receiver("slack+ops@example.org"), Ok(NotifyTarget::Mail("slack+ops@example.org".into())));
         let unknown = receiver("slak=https://x/y").err().unwrap_or_default();
-        assert!(HookFormat::ALL.iter().all(|(name, _)| unknown.contains(name)), "{unknown}");
+        assert!(WebhookFormat::ALL.iter().all(|(name, _)| unknown.contains(name)), "{unknown}");
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
         for word in
             ["https://api.telegram.org/botsecret/sendMessage", "gotify=https://x/secret", "https://ntfy.sh/", "ntfy"]
         {
-            let said = receiver(word).ok().and_then(|read| doubt(&read, &[]));
+            let said = receiver(word).ok().and_then(|read| delivery_warning(&read, &[]));
             assert!(said.is_some_and(|said| !said.contains("secret")), "{word}");
         }
     }
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn no_diagnostic_shows_a_hook() {
         let text = b"#@ notify https://x/secret gotify=https://x/secret ftp://x/secret";
-        let page = Page { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
+        let page = SourceText { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
         let line = crate::words::lines(text).find_map(crate::tokens::ExtensionLine::of);
         let mut found = Vec::new();
         assert_eq!(line.map(|line| ha_cf(page, &line.tokens[0].word, &line.tokens[1..], &[], &mut found)), Some(None));

@@ -1,36 +1,36 @@
 //! Parses service options: defaults in ha.cf (`#@ monitor 10s`) and overrides in haresources (`#@ apache2:
 //! monitor=15s`).
 
-use super::table::{self, Extension, Place};
+use super::table::{self, Extension, SettingScope};
 use super::unknown;
-use crate::diagnostic::{Diagnostic, Page, Severity};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::suggest::nearest;
-use crate::watching::{self, SettingError, Watching};
-use crate::words::{Spanned, Word};
-use systole_core::Retries;
+use crate::watching::{self, ServiceOptions, SettingError};
+use crate::words::{SourceWord, Spanned};
+use systole_core::RetryLimit;
 
 /// The operations that `#@ timeout` accepts.
 const PARTS: [&str; 3] = ["start", "stop", "monitor"];
 
 /// The options that a `#@ RESOURCE:` line sets for one resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct About {
+pub(crate) struct ResourceOverrides {
     /// The text before the colon: a resource name, or `name#2` for the second resource with that name.
     pub resource: Spanned<String>,
-    pub watching: Watching,
-    pub retries: Option<Retries>,
+    pub watching: ServiceOptions,
+    pub retries: Option<RetryLimit>,
 }
 
 /// The defaults that ha.cf sets for all services.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Usual {
-    pub watching: Watching,
-    pub retries: Option<Retries>,
+pub(crate) struct ServiceDefaults {
+    pub watching: ServiceOptions,
+    pub retries: Option<RetryLimit>,
 }
 
-impl Usual {
+impl ServiceDefaults {
     /// Merges a later line, which overrides only the options that it sets.
-    pub(crate) fn add(&mut self, later: Usual) {
+    pub(crate) fn add(&mut self, later: ServiceDefaults) {
         self.watching = later.watching.or(&self.watching);
         self.retries = later.retries.or(self.retries);
     }
@@ -38,12 +38,12 @@ impl Usual {
 
 /// Parses a service default in ha.cf. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
-    page: Page<'_>,
+    page: SourceText<'_>,
     known: &Extension,
-    word: &Word,
-    values: &[Word],
+    word: &SourceWord,
+    values: &[SourceWord],
     found: &mut Vec<Diagnostic>,
-) -> Option<Usual> {
+) -> Option<ServiceDefaults> {
     let name = known.name;
     if values.is_empty() {
         let message = format!("`#@ {name}` needs a value");
@@ -51,7 +51,7 @@ pub(super) fn ha_cf(
         found.push(diagnostic.label("missing value").note(format!("for example: {}", known.example)));
         return None;
     }
-    let mut usual = Usual::default();
+    let mut usual = ServiceDefaults::default();
     if name == "timeout" {
         let faults = found.len();
         values.iter().for_each(|value| part(page, value, &mut usual.watching, found));
@@ -64,11 +64,11 @@ pub(super) fn ha_cf(
     }
     let value = values.first()?;
     let set = set(name, &value.text, &mut usual.watching, &mut usual.retries);
-    told(page, value, set, &format!("invalid value `{}` for `#@ {name}`", value.text), found).then_some(usual)
+    ok_or_report(page, value, set, &format!("invalid value `{}` for `#@ {name}`", value.text), found).then_some(usual)
 }
 
 /// Parses one `OPERATION=TIME` pair of `#@ timeout`.
-fn part(page: Page<'_>, value: &Word, watching: &mut Watching, found: &mut Vec<Diagnostic>) {
+fn part(page: SourceText<'_>, value: &SourceWord, watching: &mut ServiceOptions, found: &mut Vec<Diagnostic>) {
     let (name, time) = value.text.split_once('=').unwrap_or((&value.text, ""));
     if !PARTS.contains(&name) {
         let message = format!("unknown operation `{name}` in `#@ timeout`");
@@ -81,21 +81,21 @@ fn part(page: Page<'_>, value: &Word, watching: &mut Watching, found: &mut Vec<D
     }
     let word = if name == "monitor" { "timeout" } else { name };
     let set = set(word, time, watching, &mut None);
-    told(page, value, set, &format!("invalid duration in `{}`", value.text), found);
+    ok_or_report(page, value, set, &format!("invalid duration in `{}`", value.text), found);
 }
 
 /// Parses a `#@ RESOURCE:` line. Invalid options are reported and skipped.
 pub(super) fn resource(
-    page: Page<'_>,
-    first: &Word,
-    rest: &[Word],
+    page: SourceText<'_>,
+    first: &SourceWord,
+    rest: &[SourceWord],
     maybe: bool,
     found: &mut Vec<Diagnostic>,
-) -> Option<About> {
+) -> Option<ResourceOverrides> {
     let name = first.text.strip_suffix(':').unwrap_or(&first.text);
     let span = first.span.start..first.span.start + name.len();
     let resource = Spanned { value: name.to_owned(), span };
-    let mut about = About { resource, watching: Watching::default(), retries: None };
+    let mut about = ResourceOverrides { resource, watching: ServiceOptions::default(), retries: None };
     if rest.is_empty() {
         let message = format!("missing settings after `#@ {name}:`");
         let diagnostic = page.at(Severity::Error, "missing-value", &first.span, message);
@@ -104,33 +104,38 @@ pub(super) fn resource(
     }
     for word in rest {
         let (key, value) = word.text.split_once('=').unwrap_or((&word.text, ""));
-        if table::find(Place::Resource, key).is_none() {
-            let known: Vec<String> = table::names(Place::Resource).map(|name| format!("{name}=")).collect();
+        if table::find(SettingScope::Resource, key).is_none() {
+            let known: Vec<String> = table::names(SettingScope::Resource).map(|name| format!("{name}=")).collect();
             let diagnostic =
                 unknown(page, word, maybe).note(format!("valid settings for a resource: {}", known.join(", ")));
-            found.push(match nearest(key, table::names(Place::Resource)) {
+            found.push(match nearest(key, table::names(SettingScope::Resource)) {
                 Some(near) if !maybe => diagnostic.label(format!("did you mean `{near}=`?")),
                 _ => diagnostic,
             });
             continue;
         }
         let set = set(key, value, &mut about.watching, &mut about.retries);
-        told(page, word, set, &format!("invalid setting `{}`", word.text), found);
+        ok_or_report(page, word, set, &format!("invalid setting `{}`", word.text), found);
     }
-    fits(page, first, &about.watching, found);
+    check_expect(page, first, &about.watching, found);
     Some(about)
 }
 
 /// Rejects `expect=` if the health check reads no HTTP response.
-fn fits(page: Page<'_>, first: &Word, watching: &Watching, found: &mut Vec<Diagnostic>) {
-    let reads = matches!(watching.check, None | Some(watching::Check::Http(_)));
+fn check_expect(page: SourceText<'_>, first: &SourceWord, watching: &ServiceOptions, found: &mut Vec<Diagnostic>) {
+    let reads = matches!(watching.check, None | Some(watching::CheckSpec::Http(_)));
     if watching.expect.is_some() && !reads {
         let message = "`expect=` requires an HTTP health check: check=http://...";
         found.push(page.at(Severity::Error, "expect-without-page", &first.span, message));
     }
 }
 
-fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Retries>) -> Result<(), SettingError> {
+fn set(
+    word: &str,
+    value: &str,
+    watching: &mut ServiceOptions,
+    retries: &mut Option<RetryLimit>,
+) -> Result<(), SettingError> {
     match word {
         "monitor" => watching.monitor = Some(watching::monitor(value)?),
         "timeout" => watching.timeout = Some(watching::time(value)?),
@@ -147,9 +152,9 @@ fn set(word: &str, value: &str, watching: &mut Watching, retries: &mut Option<Re
 }
 
 /// Reports the error in `set`, if any. Returns whether the value was valid.
-fn told(
-    page: Page<'_>,
-    word: &Word,
+fn ok_or_report(
+    page: SourceText<'_>,
+    word: &SourceWord,
     set: Result<(), SettingError>,
     message: &str,
     found: &mut Vec<Diagnostic>,

@@ -2,7 +2,7 @@
 
 /// The context in which a setting is allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place {
+pub enum SettingScope {
     /// In ha.cf: `#@ probe on`.
     HaCf,
     /// In ha.cf, about all services: `#@ monitor 10s`.
@@ -18,7 +18,7 @@ pub enum Place {
 /// The definition of a `#@` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extension {
-    pub place: Place,
+    pub place: SettingScope,
     pub name: &'static str,
     /// The allowed keywords; empty if the value has its own syntax.
     pub values: &'static [&'static str],
@@ -29,12 +29,12 @@ pub struct Extension {
 }
 
 /// Finds a setting by context and name.
-pub(crate) fn find(place: Place, name: &str) -> Option<&'static Extension> {
+pub(crate) fn find(place: SettingScope, name: &str) -> Option<&'static Extension> {
     EXTENSIONS.iter().find(|word| word.place == place && word.name == name)
 }
 
 /// Returns the names of all settings in a context.
-pub(crate) fn names(place: Place) -> impl Iterator<Item = &'static str> + Clone {
+pub(crate) fn names(place: SettingScope) -> impl Iterator<Item = &'static str> + Clone {
     EXTENSIONS.iter().filter(move |word| word.place == place).map(|word| word.name)
 }
 
@@ -44,9 +44,9 @@ const fn ha_cf(
     example: &'static str,
     text: &'static str,
 ) -> Extension {
-    Extension { place: Place::HaCf, name, values, example, text }
+    Extension { place: SettingScope::HaCf, name, values, example, text }
 }
-const fn free(place: Place, name: &'static str, example: &'static str, text: &'static str) -> Extension {
+const fn free(place: SettingScope, name: &'static str, example: &'static str, text: &'static str) -> Extension {
     Extension { place, name, values: &[], example, text }
 }
 
@@ -90,7 +90,7 @@ pub const EXTENSIONS: &[Extension] = &[
     ),
     ha_cf("ping", &["gateway"], "#@ ping gateway", "use the default gateway as a ping node"),
     free(
-        Place::HaCf,
+        SettingScope::HaCf,
         "witness",
         "#@ witness ssh:ha@nas/ha",
         "add a third vote to a two-node cluster, so that a partition does not cause a split brain; the witness \
@@ -98,93 +98,98 @@ pub const EXTENSIONS: &[Extension] = &[
          bucket (`s3:https://HOST/BUCKET/PREFIX`) or etcd (`etcd:https://HOST,HOST,HOST/PREFIX`)",
     ),
     free(
-        Place::HaCf,
+        SettingScope::HaCf,
         "fence",
         "#@ fence alpha http off=http://plug/off is=http://plug/state expect=OFF",
         "a fence device that powers off the named node before failover: `http`, or an agent from fence-agents \
          with its `NAME=VALUE` options",
     ),
     free(
-        Place::HaCf,
+        SettingScope::HaCf,
         "web",
         "#@ web 192.168.1.1:6940 192.168.1.2:6940",
         "serve the status page on these addresses, from an unprivileged process; with only a port, or no value, \
          it listens on localhost",
     ),
     free(
-        Place::HaCf,
+        SettingScope::HaCf,
         "notify",
         "#@ notify ops@example.org https://chat.example.org/hook",
         "send notifications to these email addresses and webhooks; the chat service is detected from the URL, \
          or can be named: `ntfy=https://...`",
     ),
-    free(Place::Services, "monitor", "#@ monitor 10s", "interval between health checks; `off` disables monitoring"),
     free(
-        Place::Services,
+        SettingScope::Services,
+        "monitor",
+        "#@ monitor 10s",
+        "interval between health checks; `off` disables monitoring",
+    ),
+    free(
+        SettingScope::Services,
         "timeout",
         "#@ timeout start=60s stop=60s monitor=20s",
         "timeouts for starting, stopping and checking a service; timeouts in an OCF agent's metadata take \
          precedence",
     ),
     free(
-        Place::Services,
+        SettingScope::Services,
         "retries",
         "#@ retries 3/10m",
         "restart a failed service this many times within this period, then fail over; `0/10m` fails over at the \
          first failure",
     ),
     free(
-        Place::Services,
+        SettingScope::Services,
         "stop-fail",
         "#@ stop-fail block",
         "what happens if a resource fails to stop: `block` prevents its group from starting on any node; \
          `ignore` treats it as stopped, which can corrupt a shared disk",
     ),
-    free(Place::Group, "name", "#@ name=web", "the group's name in status output and commands"),
+    free(SettingScope::Group, "name", "#@ name=web", "the group's name in status output and commands"),
     free(
-        Place::Group,
+        SettingScope::Group,
         "nodes",
         "#@ nodes=alpha,beta",
         "the nodes that may run the group, in order of preference, with the home node first (default: all \
          nodes, in the order of ha.cf)",
     ),
-    free(Place::Group, "retries", "#@ retries=2/5m", "override `#@ retries` of ha.cf for this group"),
+    free(SettingScope::Group, "retries", "#@ retries=2/5m", "override `#@ retries` of ha.cf for this group"),
     free(
-        Place::Group,
+        SettingScope::Group,
         "warm",
         "#@ warm=yes",
         "keep the group's services running on every node and move only the address; use `NAME: warm=yes` for a \
          single service",
     ),
     free(
-        Place::Group,
+        SettingScope::Group,
         "follow",
         "#@ follow=http://127.0.0.1:8008/primary",
         "run the group on the node where this URL returns 200, such as the Patroni leader; with `cmd=/PATH`, on \
          the node where the program exits with 0 (1 means not here)",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "monitor",
         "#@ apache2: monitor=15s",
         "interval between health checks of this resource, or `off`",
     ),
-    free(Place::Resource, "timeout", "#@ apache2: timeout=10s", "timeout for one health check"),
+    free(SettingScope::Resource, "timeout", "#@ apache2: timeout=10s", "timeout for one health check"),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "start",
         "#@ apache2: start=90s",
         "timeout for starting the resource, and again for its first successful health check",
     ),
-    free(Place::Resource, "stop", "#@ apache2: stop=90s", "timeout for stopping the resource"),
+    free(SettingScope::Resource, "stop", "#@ apache2: stop=90s", "timeout for stopping the resource"),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "retries",
         "#@ apache2: retries=2/5m",
         "restart limit, which applies to the resource's whole group",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "check",
         "#@ apache2: check=http://192.168.1.236/health",
         "the health check, enforced from the first start: `http://HOST[:PORT]/PATH` must not return 5xx; \
@@ -193,38 +198,38 @@ pub const EXTENSIONS: &[Extension] = &[
          `cmd=/PATH` must exit with 0 and be writable only by root",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "expect",
         "#@ apache2: expect=200",
         "the HTTP status that the health check must return, or text that the response must contain",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "stop-fail",
         "#@ apache2: stop-fail=block",
         "override `#@ stop-fail` of ha.cf for this resource",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "warm",
         "#@ apache2: warm=yes",
         "keep this service running on every node; addresses and `MailTo` always move",
     ),
     free(
-        Place::Resource,
+        SettingScope::Resource,
         "alone",
         "#@ drbd: alone=yes",
         "let this replica run standalone when the peer is unreachable, even without a witness or fence device; \
          a partition can then lose committed writes",
     ),
     free(
-        Place::Authkeys,
+        SettingScope::Authkeys,
         "accept",
         "#@ accept 1",
         "during a key change, accept heartbeats signed with this key even though it is weaker than the signing key",
     ),
     free(
-        Place::Authkeys,
+        SettingScope::Authkeys,
         "next",
         "#@ next 2",
         "the new key of a rotation in progress; `systole keys rotate` adds and removes this line",

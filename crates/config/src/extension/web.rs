@@ -1,14 +1,18 @@
 //! Parses `#@ web`: the listen addresses of the status page.
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::words::Word;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::words::SourceWord;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The default port.
 pub const PORT: u16 = 6940;
 
 /// Parses the addresses of one line; the list is empty for `off`. Reports errors and returns `None` if any is invalid.
-pub(super) fn ha_cf(page: Page<'_>, values: &[Word], found: &mut Vec<Diagnostic>) -> Option<Vec<SocketAddr>> {
+pub(super) fn ha_cf(
+    page: SourceText<'_>,
+    values: &[SourceWord],
+    found: &mut Vec<Diagnostic>,
+) -> Option<Vec<SocketAddr>> {
     if values.is_empty() {
         return Some(vec![loopback(PORT)]);
     }
@@ -72,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_read_as_people_write_it() {
+    fn common_forms_of_listen_address_are_accepted() {
         for (word, meant) in [
             ("6940", "127.0.0.1:6940"),
             (":80", "127.0.0.1:80"),

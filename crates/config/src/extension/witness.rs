@@ -3,15 +3,15 @@
 mod etcd;
 mod hosts;
 
-pub use etcd::Etcd;
+pub use etcd::EtcdConfig;
 
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::words::{Spanned, Word};
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::words::{SourceWord, Spanned};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use systole_core::{NodeName, ThirdVoice};
+use systole_core::{NodeName, ThirdVoter};
 
 const FORMS: &str = "a witness is one of: NAME, NAME ADDRESS, ssh:USER@HOST/DIRECTORY, dir:/DIRECTORY, \
      s3:https://HOST/BUCKET/PREFIX, etcd:https://HOST,HOST,HOST/PREFIX";
@@ -25,20 +25,17 @@ const ETCD_CHALLENGE_EVERY: Duration = Duration::from_secs(600);
 /// The witness, which provides the third vote of a two-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Witness {
+pub enum WitnessConfig {
     /// A host that runs the witness daemon. `host` defaults to `name`, and `port` to `udpport`.
-    Machine {
-        name: NodeName,
-        host: String,
-        port: Option<u16>,
-    },
-    Folder(Folder),
+    Machine { name: NodeName, host: String, port: Option<u16> },
+    #[serde(rename = "folder")]
+    Store(StoreLocation),
 }
 
 /// The location of a witness store. Its `Display` text is part of the configuration digest, and must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Folder {
+pub enum StoreLocation {
     Dir {
         path: String,
     },
@@ -55,35 +52,35 @@ pub enum Folder {
         prefix: String,
         region: Option<String>,
     },
-    Etcd(Etcd),
+    Etcd(EtcdConfig),
 }
 
-impl fmt::Display for Folder {
+impl fmt::Display for StoreLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Folder::Dir { path } => write!(f, "dir:{path}"),
-            Folder::Ssh { login, port: None, path } => write!(f, "ssh:{login}/{path}"),
-            Folder::Ssh { login, port: Some(port), path } => write!(f, "ssh:{login}:{port}/{path}"),
-            Folder::S3 { server, bucket, prefix, .. } => {
+            StoreLocation::Dir { path } => write!(f, "dir:{path}"),
+            StoreLocation::Ssh { login, port: None, path } => write!(f, "ssh:{login}/{path}"),
+            StoreLocation::Ssh { login, port: Some(port), path } => write!(f, "ssh:{login}:{port}/{path}"),
+            StoreLocation::S3 { server, bucket, prefix, .. } => {
                 write!(f, "s3:{}", format!("{server}/{bucket}/{prefix}").trim_end_matches('/'))
             }
-            Folder::Etcd(etcd) => etcd.fmt(f),
+            StoreLocation::Etcd(etcd) => etcd.fmt(f),
         }
     }
 }
 
-impl Witness {
-    pub(crate) fn voice(&self, deadtime: Duration) -> ThirdVoice {
+impl WitnessConfig {
+    pub(crate) fn voter(&self, deadtime: Duration) -> ThirdVoter {
         match self {
-            Witness::Machine { name, .. } => ThirdVoice::Machine(name.clone()),
-            Witness::Folder(folder) => {
+            WitnessConfig::Machine { name, .. } => ThirdVoter::Daemon(name.clone()),
+            WitnessConfig::Store(folder) => {
                 let every = deadtime.max(STORE_EVERY);
                 let (look_every, challenge_every) = match folder {
-                    Folder::Dir { .. } | Folder::Ssh { .. } => (every, every),
-                    Folder::S3 { .. } => (BUCKET_EVERY, BUCKET_EVERY),
-                    Folder::Etcd(_) => (every, every.max(ETCD_CHALLENGE_EVERY)),
+                    StoreLocation::Dir { .. } | StoreLocation::Ssh { .. } => (every, every),
+                    StoreLocation::S3 { .. } => (BUCKET_EVERY, BUCKET_EVERY),
+                    StoreLocation::Etcd(_) => (every, every.max(ETCD_CHALLENGE_EVERY)),
                 };
-                ThirdVoice::Folder { name: folder.to_string(), look_every, challenge_every }
+                ThirdVoter::Store { name: folder.to_string(), look_every, challenge_every }
             }
         }
     }
@@ -91,19 +88,20 @@ impl Witness {
 
 /// Parses a `#@ witness` line. Reports an error and returns `None` if it is invalid.
 pub(super) fn ha_cf(
-    page: Page<'_>,
-    word: &Word,
-    values: &[Word],
+    page: SourceText<'_>,
+    word: &SourceWord,
+    values: &[SourceWord],
     found: &mut Vec<Diagnostic>,
-) -> Option<Spanned<Witness>> {
+) -> Option<Spanned<WitnessConfig>> {
     let read = match values {
         [] => Err((word, "missing-value", "missing value")),
         [first, options @ ..] if let Some(place) = etcd::place(&first.text) => {
-            let etcd = Etcd::parse(place).map_err(|why| (first, "bad-value", why));
-            let with = |etcd: Etcd, option| Etcd::with(etcd, option).map_err(|why| (option, "bad-value", why));
+            let etcd = EtcdConfig::parse(place).map_err(|why| (first, "bad-value", why));
+            let with =
+                |etcd: EtcdConfig, option| EtcdConfig::with(etcd, option).map_err(|why| (option, "bad-value", why));
             let etcd = etcd.and_then(|etcd| options.iter().try_fold(etcd, with));
             let checked = etcd.and_then(|etcd| etcd.checked().map_err(|why| (first, "bad-value", why)));
-            checked.map(|etcd| Witness::Folder(Folder::Etcd(etcd)))
+            checked.map(|etcd| WitnessConfig::Store(StoreLocation::Etcd(etcd)))
         }
         [first] => parse(&first.text, None).map_err(|why| (first, "bad-value", why)),
         [first, second] => {
@@ -113,13 +111,17 @@ pub(super) fn ha_cf(
         [_, _, third, ..] => Err((third, "several-values", "unexpected extra value")),
     };
     if let (Ok(witness), Some(last)) = (&read, values.last())
-        && let Some(message) = doubt(witness, &last.text)
+        && let Some(message) = likely_mistake(witness, &last.text)
     {
         found.push(page.at(Severity::Warning, "doubtful-witness", &last.span, message).note(FORMS));
     }
-    let fault = |(at, code, why): (&Word, &'static str, &str)| {
+    let fault = |(at, code, why): (&SourceWord, &'static str, &str)| {
         // The text before the host may contain a password.
-        let place = if at.text.contains('@') && at.text.matches(':').count() > 1 { Page::at_masked } else { Page::at };
+        let place = if at.text.contains('@') && at.text.matches(':').count() > 1 {
+            SourceText::at_masked
+        } else {
+            SourceText::at
+        };
         found
             .push(place(&page, Severity::Error, code, &at.span, "invalid `#@ witness` setting").label(why).note(FORMS));
     };
@@ -129,14 +131,14 @@ pub(super) fn ha_cf(
 }
 
 /// Returns why a valid line is probably a mistake. This is only a warning, because released versions accept such lines.
-fn doubt(witness: &Witness, last_word: &str) -> Option<String> {
+fn likely_mistake(witness: &WitnessConfig, last_word: &str) -> Option<String> {
     let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let is_bad_address = |host: &String| host.split('.').all(is_number) && host.parse::<IpAddr>().is_err();
     if let Some(host) = witness.hosts().into_iter().find(is_bad_address) {
         return Some(format!("`{host}` is neither an IP address nor a host name; to set a port, use HOST:PORT"));
     }
     match witness {
-        Witness::Machine { name, .. } => match name.as_str() {
+        WitnessConfig::Machine { name, .. } => match name.as_str() {
             "off" | "none" | "no" | "false" | "disabled" | "on" | "yes" | "true" | "auto" => Some(format!(
                 "`{name}` is treated as the host name of the witness; to run without a witness, remove the \
                      line"
@@ -147,18 +149,18 @@ fn doubt(witness: &Witness, last_word: &str) -> Option<String> {
             )),
             _ => None,
         },
-        Witness::Folder(Folder::Ssh { login, path, .. })
+        WitnessConfig::Store(StoreLocation::Ssh { login, path, .. })
             if is_number(path) && last_word.ends_with(&format!(":{path}")) =>
         {
             Some(format!(
                 "`{path}` is treated as the witness directory; if it is the port, use ssh:{login}:{path}/DIRECTORY"
             ))
         }
-        Witness::Folder(_) => None,
+        WitnessConfig::Store(_) => None,
     }
 }
 
-fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
+fn parse(first: &str, second: Option<&str>) -> Result<WitnessConfig, &'static str> {
     let Some((kind, rest)) = first.split_once(':') else {
         if first.contains(['/', '@']) {
             return Err("a witness directory needs the prefix `dir:` or `ssh:`");
@@ -169,13 +171,13 @@ fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
         let name =
             NodeName::new(first).map_err(|_| "a host name may contain only letters, digits, `.`, `_` and `-`")?;
         let (host, port) = second.map_or_else(|| Ok((name.to_string(), None)), host_and_port)?;
-        return Ok(Witness::Machine { name, host, port });
+        return Ok(WitnessConfig::Machine { name, host, port });
     };
-    Ok(Witness::Folder(match (kind.to_ascii_lowercase().as_str(), second) {
+    Ok(WitnessConfig::Store(match (kind.to_ascii_lowercase().as_str(), second) {
         ("s3", second) => s3(rest, second)?,
         ("dir" | "ssh", Some(_)) => return Err("unexpected extra value; the directory path cannot contain spaces"),
         ("dir", None) if rest.starts_with('/') => {
-            Folder::Dir { path: format!("/{}", path(rest.trim_start_matches('/'))?) }
+            StoreLocation::Dir { path: format!("/{}", path(rest.trim_start_matches('/'))?) }
         }
         ("dir", None) => return Err("the path must begin with `/`"),
         ("ssh", None) => ssh(rest)?,
@@ -185,7 +187,7 @@ fn parse(first: &str, second: Option<&str>) -> Result<Witness, &'static str> {
 }
 
 /// Parses an SSH store. Also accepts URL syntax (`ssh://HOST/srv/ha`) and scp syntax (`HOST:/srv/ha`, `HOST:ha`).
-fn ssh(text: &str) -> Result<Folder, &'static str> {
+fn ssh(text: &str) -> Result<StoreLocation, &'static str> {
     let (url, text) = text.strip_prefix("//").map_or((false, text), |text| (true, text));
     let (user, text) = text.split_once('@').map_or((None, text), |(user, text)| (Some(user), text));
     if user.is_some_and(|user| !is_plain(user)) {
@@ -206,10 +208,10 @@ fn ssh(text: &str) -> Result<Folder, &'static str> {
     let folder = folder.strip_prefix("/~/").or_else(|| folder.strip_prefix("~/")).unwrap_or(folder);
     let (host, _) = host_and_port(host)?;
     let login = user.map_or_else(|| host.clone(), |user| format!("{user}@{host}"));
-    Ok(Folder::Ssh { login, port, path: path(folder)? })
+    Ok(StoreLocation::Ssh { login, port, path: path(folder)? })
 }
 
-fn s3(text: &str, second: Option<&str>) -> Result<Folder, &'static str> {
+fn s3(text: &str, second: Option<&str>) -> Result<StoreLocation, &'static str> {
     let (scheme, rest) = text.split_once("://").unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
     let (place, rest) = rest.split_once('/').filter(|_| scheme == "https" || scheme == "http").unwrap_or_default();
@@ -222,7 +224,7 @@ fn s3(text: &str, second: Option<&str>) -> Result<Folder, &'static str> {
         rest.split_once('/').map_or((&*rest, String::new()), |(bucket, prefix)| (bucket, format!("{prefix}/")));
     let region = second.map(|word| word.strip_prefix("region=").filter(|region| is_plain(region)).map(str::to_owned));
     let region = region.map(|region| region.ok_or("the only option of an S3 witness is `region=NAME`")).transpose()?;
-    Ok(Folder::S3 {
+    Ok(StoreLocation::S3 {
         server: format!("{scheme}://{}", place.to_ascii_lowercase()),
         bucket: bucket.to_owned(),
         prefix,
@@ -293,8 +295,8 @@ fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
     ] {
         let mut words = line.split(' ');
         let read = match parse(words.next().unwrap_or_default(), words.next()) {
-            Ok(Witness::Machine { name, host, port }) => format!("{name} {host} {port:?}"),
-            Ok(Witness::Folder(folder)) => folder.to_string(),
+            Ok(WitnessConfig::Machine { name, host, port }) => format!("{name} {host} {port:?}"),
+            Ok(WitnessConfig::Store(folder)) => folder.to_string(),
             Err(why) => why.chars().take(expected.len()).collect(),
         };
         assert_eq!(read, expected, "{line}");

@@ -1,12 +1,12 @@
 //! Warns about services that are enabled at boot, because they would run on both nodes.
 
-use super::Maker;
+use super::GroupBuilder;
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::Severity;
 use crate::services;
 use std::ops::Range;
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     pub(super) fn started_at_boot(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(name) = service(resource) else { return };
         let catalogue = &self.around.catalogue;

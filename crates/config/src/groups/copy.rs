@@ -1,20 +1,20 @@
 //! Identifies replica resources and validates the groups that contain them.
 
-use super::{Maker, once};
+use super::{GroupBuilder, once};
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 use crate::words::Spanned;
 use std::ops::Range;
 use systole_core::GroupId;
-use systole_core::right::CopySettings;
+use systole_core::right::ReplicaSettings;
 
 /// Heartbeat's name for a DRBD resource.
 const DRBDDISK: &str = "drbddisk";
 
 /// The ha.cf settings that affect replicas.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Guards {
+pub(crate) struct ReplicaGuards {
     /// A witness or fence device can authorise a failover from an unreachable node.
     pub arbiter: bool,
     /// ha.cf has a witness line.
@@ -25,17 +25,17 @@ pub(crate) struct Guards {
     pub dopd: bool,
 }
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     /// Sets the replica script if the resource is a replica.
-    pub(super) fn find_copy(&mut self, resource: &mut Resource, word: &Spanned<String>) {
+    pub(super) fn find_replica_script(&mut self, resource: &mut Resource, word: &Spanned<String>) {
         let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.around.catalogue) else { return };
-        resource.copy = catalogue.copies.get(path).cloned();
-        if !is_drbddisk(resource) || resource.copy.is_some() {
+        resource.replica_script = catalogue.replica_scripts.get(path).cloned();
+        if !is_drbddisk(resource) || resource.replica_script.is_some() {
             return;
         }
         let drbd = catalogue.resource_d.get("drbd").into_iter().chain(catalogue.shipped.get("drbd"));
-        let drbd = drbd.into_iter().find(|path| catalogue.copies.contains(*path));
-        resource.copy = drbd.filter(|_| self.guards.dopd && self.is_pair).cloned();
+        let drbd = drbd.into_iter().find(|path| catalogue.replica_scripts.contains(*path));
+        resource.replica_script = drbd.filter(|_| self.guards.dopd && self.is_pair).cloned();
         let message = "with `drbddisk`, both nodes can become primary during a partition, and one node's committed writes \
              are then lost";
         let better =
@@ -44,30 +44,30 @@ impl Maker<'_> {
     }
 
     /// Validates a group's replicas, and returns their settings for the core.
-    pub(super) fn copy(&mut self, entry: &Entry, resources: &[Resource]) -> Option<CopySettings> {
-        if let Some(stray) = resources.iter().find(|r| r.watching.alone.is_some() && r.copy.is_none()) {
+    pub(super) fn replica_settings(&mut self, entry: &GroupEntry, resources: &[Resource]) -> Option<ReplicaSettings> {
+        if let Some(stray) = resources.iter().find(|r| r.watching.alone.is_some() && r.replica_script.is_none()) {
             let message = format!("`alone=` applies only to replicas, and `{}` is not a replica", stray.word);
-            self.refuse_copy(
+            self.reject_replica(
                 &span_of(entry, stray),
                 message,
                 "replicas are `drbd::NAME`, `postgresql-replica` and custom replica scripts",
             );
         }
-        let copies = || resources.iter().filter(|resource| resource.copy.is_some());
+        let copies = || resources.iter().filter(|resource| resource.replica_script.is_some());
         let first = copies().next()?;
         let (span, name) = (span_of(entry, first), &first.word);
         let risk = copies().all(|copy| copy.watching.alone.unwrap_or(is_drbddisk(copy)));
         let elsewhere =
             |copy: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == copy.word);
         let id = GroupId::of_key(name);
-        if copies().any(elsewhere) || self.groups.core.iter().any(|g| g.copy.is_some_and(|other| other.id == id)) {
-            self.refuse_copy(
+        if copies().any(elsewhere) || self.groups.core.iter().any(|g| g.replica.is_some_and(|other| other.id == id)) {
+            self.reject_replica(
                 &span,
                 format!("replica `{name}` is used in two groups"),
                 "put all services that use this replica in one group",
             );
         } else if !self.is_pair {
-            self.refuse_copy(
+            self.reject_replica(
                 &span,
                 format!("replica `{name}` requires a cluster of exactly two nodes"),
                 "use the third host as a witness instead",
@@ -77,28 +77,28 @@ impl Maker<'_> {
                 "replica `{name}` cannot be combined with `warm=` or `follow=`, because Systole chooses its \
                  primary"
             );
-            self.refuse_copy(&span, message, "remove `warm=` or `follow=`");
+            self.reject_replica(&span, message, "remove `warm=` or `follow=`");
         } else if !risk && !self.guards.arbiter {
             self.found.push(self.unguarded(&span, name));
         }
-        Some(CopySettings { id, risk, reports: copies().any(|copy| self.speaks_protocol_2(copy)) })
+        Some(ReplicaSettings { id, risk, reports: copies().any(|copy| self.speaks_protocol_2(copy)) })
     }
 
     /// Must a failover wait for deadtime? Not where a write grant from a quorum protects all data of the group: an old primary
     /// that still runs cannot commit. A disk, or a script of protocol 1, may depend on the old primary being gone.
-    pub(super) fn needs_deadtime(&self, resources: &[Resource], copy: Option<CopySettings>) -> bool {
+    pub(super) fn needs_deadtime(&self, resources: &[Resource], copy: Option<ReplicaSettings>) -> bool {
         let has_quorum = self.guards.witness && copy.is_some_and(|copy| !copy.risk);
         let is_protected = |resource: &Resource| has_quorum && self.speaks_protocol_2(resource) && !resource.is_disk();
-        resources
-            .iter()
-            .any(|resource| (resource.copy.is_some() || once::is_needed(resource)) && !is_protected(resource))
+        resources.iter().any(|resource| {
+            (resource.replica_script.is_some() || once::is_exclusive(resource)) && !is_protected(resource)
+        })
     }
 
     fn speaks_protocol_2(&self, resource: &Resource) -> bool {
-        resource.copy.as_ref().is_some_and(|path| self.around.catalogue.reporting.contains(path))
+        resource.replica_script.as_ref().is_some_and(|path| self.around.catalogue.reporting.contains(path))
     }
 
-    fn refuse_copy(&mut self, span: &Range<usize>, message: String, label: &str) {
+    fn reject_replica(&mut self, span: &Range<usize>, message: String, label: &str) {
         self.found.push(self.page.at(Severity::Error, "bad-copy", span, message).label(label));
     }
 
@@ -119,6 +119,6 @@ fn is_drbddisk(resource: &Resource) -> bool {
     resource.word.split("::").next() == Some(DRBDDISK)
 }
 
-pub(super) fn span_of(entry: &Entry, resource: &Resource) -> Range<usize> {
+pub(super) fn span_of(entry: &GroupEntry, resource: &Resource) -> Range<usize> {
     entry.words.iter().find(|word| word.value == resource.word).map_or(&entry.home_span, |word| &word.span).clone()
 }

@@ -1,28 +1,32 @@
 //! Reports resources that cannot be monitored, because they do not report their status.
 
 use crate::configuration::{Resource, ResourceKind};
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::haresources::Entry;
-use crate::surroundings::Catalogue;
-use crate::watching::Monitor;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::haresources::GroupEntry;
+use crate::surroundings::ResourceCatalogue;
+use crate::watching::MonitorInterval;
 
 /// Adds a note for each such resource, unless it has an explicit `check=` or `monitor=off`.
-pub(super) fn tell(
-    page: Page<'_>,
-    entry: &Entry,
+pub(super) fn check(
+    page: SourceText<'_>,
+    entry: &GroupEntry,
     resources: &[Resource],
-    catalogue: &Catalogue,
+    catalogue: &ResourceCatalogue,
     found: &mut Vec<Diagnostic>,
 ) {
     for resource in resources {
-        let chosen = resource.watching.check.is_some() || resource.watching.monitor == Some(Monitor::Off);
+        let chosen = resource.watching.check.is_some() || resource.watching.monitor == Some(MonitorInterval::Off);
         let name = resource.word.split("::").next().unwrap_or_default();
         let (code, message, label) = match &resource.kind {
-            ResourceKind::ResourceD { path } | ResourceKind::Lsb { path } if catalogue.deaf.contains(path) => (
-                "script-without-status",
-                format!("`{name}` is started and stopped, but not monitored"),
-                format!("{} does not support the `status` action", path.display()),
-            ),
+            ResourceKind::ResourceD { path } | ResourceKind::Lsb { path }
+                if catalogue.without_status.contains(path) =>
+            {
+                (
+                    "script-without-status",
+                    format!("`{name}` is started and stopped, but not monitored"),
+                    format!("{} does not support the `status` action", path.display()),
+                )
+            }
             // The message is conditional, because the unit may start a daemon, which can be monitored.
             ResourceKind::Systemd { unit } if catalogue.is_empty(unit) => (
                 "unit-without-process",

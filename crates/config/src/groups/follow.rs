@@ -1,23 +1,23 @@
 //! Validates `follow=`, and detects a `check=` that should have been `follow=`.
 
-use super::Maker;
+use super::GroupBuilder;
 use crate::address::AddressSpec;
 use crate::configuration::Resource;
 use crate::diagnostic::Severity;
-use crate::haresources::Entry;
-use crate::watching::{Check, Url};
+use crate::haresources::GroupEntry;
+use crate::watching::{CheckSpec, CheckUrl};
 use std::net::IpAddr;
 
 /// Patroni endpoints whose result depends on the node's role.
-const OF_ONE: [&str; 7] =
+const ROLE_ENDPOINTS: [&str; 7] =
     ["/primary", "/master", "/leader", "/read-write", "/standby-leader", "/standby_leader", "/replica"];
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     /// Warns about a role-dependent `check=` URL and about a `follow=` URL that is not local.
-    pub(super) fn follow(&mut self, entry: &Entry, resources: &[Resource]) {
+    pub(super) fn follow(&mut self, entry: &GroupEntry, resources: &[Resource]) {
         for about in &entry.about {
-            let Some(Check::Http(url)) = &about.watching.check else { continue };
-            if is_of_one(url) {
+            let Some(CheckSpec::Http(url)) = &about.watching.check else { continue };
+            if is_role_endpoint(url) {
                 let message = format!(
                     "http://{url} succeeds on only one node, so using it in `check=` stops healthy services \
                          on the others"
@@ -30,7 +30,7 @@ impl Maker<'_> {
             }
         }
         let Some(follow) = &entry.follow else { return };
-        let Check::Http(url) = &follow.value else { return };
+        let CheckSpec::Http(url) = &follow.value else { return };
         let moves =
             |ip: &IpAddr| resources.iter().filter_map(Resource::address).any(|AddressSpec { ip: own, .. }| own == *ip);
         let ip = url.host.parse::<IpAddr>().ok();
@@ -39,7 +39,7 @@ impl Maker<'_> {
                 if moves(&ip) { "is a service address that moves with the group" } else { "belongs to a single host" };
             let message = format!("`follow=` must query the local node, but {ip} {why}");
             let diagnostic = self.page.at(Severity::Warning, "follow-elsewhere", &follow.span, message);
-            let own = Url { host: "127.0.0.1".to_owned(), ..url.clone() };
+            let own = CheckUrl { host: "127.0.0.1".to_owned(), ..url.clone() };
             self.found.push(
                 diagnostic
                     .label("every node would get the same response, so it cannot show which node is the leader")
@@ -50,7 +50,7 @@ impl Maker<'_> {
 }
 
 /// Returns whether the URL depends on the node's role, so that it fails on healthy nodes with another role.
-fn is_of_one(url: &Url) -> bool {
+fn is_role_endpoint(url: &CheckUrl) -> bool {
     let path = url.path.split('?').next().unwrap_or_default().trim_end_matches('/');
-    OF_ONE.iter().any(|page| path.eq_ignore_ascii_case(page))
+    ROLE_ENDPOINTS.iter().any(|page| path.eq_ignore_ascii_case(page))
 }

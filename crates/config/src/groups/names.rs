@@ -1,12 +1,12 @@
 //! Detects group names that collide with another group.
 
-use super::Maker;
+use super::GroupBuilder;
 use crate::called::by_resource;
 use crate::diagnostic::Severity;
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 
-impl Maker<'_> {
-    pub(super) fn name(&mut self, entry: &Entry) {
+impl GroupBuilder<'_> {
+    pub(super) fn name(&mut self, entry: &GroupEntry) {
         let Some(name) = &entry.name else { return };
         let others = || self.groups.groups.iter().filter_map(|group| group.name.as_ref());
         let (severity, message) = match others().find(|other| other.to_lowercase() == name.to_lowercase()) {
@@ -23,7 +23,7 @@ impl Maker<'_> {
     }
 
     /// Warns of a name that is also the address or the service of another group.
-    pub(super) fn check_hiding_names(&mut self, entries: &[Entry]) {
+    pub(super) fn check_hiding_names(&mut self, entries: &[GroupEntry]) {
         let keys = by_resource(&self.groups.groups);
         for entry in entries {
             let (Some(name), Some(own)) = (&entry.name, entry.words.first()) else { continue };

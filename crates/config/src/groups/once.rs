@@ -52,10 +52,10 @@ const DATABASES: &[&str] = &[
 const WITHOUT_LOCAL_DATA: &[&str] = &["oralsnr", "pgagent", "galera"];
 
 /// File systems that only one node may mount at a time.
-const OF_ONE_MACHINE: &[&str] =
+const SINGLE_NODE_TYPES: &[&str] =
     &["ext2", "ext3", "ext4", "xfs", "btrfs", "jfs", "reiserfs", "f2fs", "nilfs2", "zfs", "vfat", "ntfs", "ntfs3"];
 /// Network and cluster file systems, which several nodes may mount.
-const OF_MANY: &[&str] =
+const SHARED_TYPES: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ocfs2", "gfs2", "glusterfs", "ceph", "lustre", "beegfs", "9p"];
 /// Other valid types for `mount`.
 const OTHER_TYPES: &str = "auto none bind tmpfs ramfs overlay fuse fuseblk sshfs davfs s3fs rclone virtiofs vboxsf smbfs gfs gpfs \
@@ -65,15 +65,15 @@ const OTHER_TYPES: &str = "auto none bind tmpfs ramfs overlay fuse fuseblk sshfs
 const HARMLESS: &[&str] = &["ro", "bind", "rbind"];
 
 /// Returns whether the resource mounts a single-node file system for writing.
-pub(super) fn is_disk_of_one(resource: &Resource) -> bool {
-    file_system(resource).is_some_and(|(kind, _)| OF_ONE_MACHINE.contains(&kind.as_str()))
+pub(super) fn is_single_node_disk(resource: &Resource) -> bool {
+    file_system(resource).is_some_and(|(kind, _)| SINGLE_NODE_TYPES.contains(&kind.as_str()))
         && !is_harmless_mount(resource)
 }
 
 /// Returns the resource's file system type if it is not a known one.
 pub(super) fn unknown_file_system(resource: &Resource) -> Option<String> {
     let (kind, _) = file_system(resource)?;
-    let known = || OF_ONE_MACHINE.iter().chain(OF_MANY).copied().chain(OTHER_TYPES.split(' '));
+    let known = || SINGLE_NODE_TYPES.iter().chain(SHARED_TYPES).copied().chain(OTHER_TYPES.split(' '));
     let is_known = |kind: &str| kind.is_empty() || kind.starts_with("fuse.") || known().any(|known| known == kind);
     (!kind.split(',').all(is_known)).then_some(kind)
 }
@@ -97,7 +97,7 @@ pub(super) fn is_replicated_disk(resource: &Resource) -> bool {
 /// Returns whether the resource is a database with local files that runs on one node at a time.
 pub(super) fn is_database(resource: &Resource) -> bool {
     let exempt = |name: &str| WITHOUT_LOCAL_DATA.iter().any(|exempt| name.to_lowercase().starts_with(exempt));
-    is_needed(resource) && !resource.is_disk() && !name(resource).is_some_and(exempt)
+    is_exclusive(resource) && !resource.is_disk() && !name(resource).is_some_and(exempt)
 }
 
 /// Returns the type and mount options of a `Filesystem` resource, if it specifies a type.
@@ -112,7 +112,7 @@ fn file_system(resource: &Resource) -> Option<(String, String)> {
 }
 
 /// Returns whether the resource must run on only one node. Warm services are exempt: they already run everywhere.
-pub(super) fn is_needed(resource: &Resource) -> bool {
+pub(super) fn is_exclusive(resource: &Resource) -> bool {
     let warm = resource.watching.warm == Some(true);
     !warm && name(resource).is_some_and(|name| keeps_data(&name.to_lowercase()))
 }
@@ -144,8 +144,8 @@ impl Resource {
     }
 
     /// Returns whether several nodes can safely use the resource at once, even for writing.
-    pub fn is_for_many(&self) -> bool {
-        !self.is_disk() || file_system(self).is_some_and(|(kind, _)| OF_MANY.contains(&kind.as_str()))
+    pub fn is_shareable(&self) -> bool {
+        !self.is_disk() || file_system(self).is_some_and(|(kind, _)| SHARED_TYPES.contains(&kind.as_str()))
     }
 }
 

@@ -1,15 +1,15 @@
 //! Parses `nodes=`: the nodes that may run a group, in order of preference.
 
-use super::Maker;
+use super::GroupBuilder;
 use crate::diagnostic::Severity;
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 use crate::nodes;
 use systole_core::NodeName;
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     /// Returns the group's nodes, home node first. Without `nodes=`, all other nodes follow in ha.cf order.
-    pub(super) fn order(&mut self, entry: &Entry, nodes: &[NodeName]) -> Vec<NodeName> {
-        let Some(named) = &entry.nodes else { return usual(&entry.home, nodes) };
+    pub(super) fn order(&mut self, entry: &GroupEntry, nodes: &[NodeName]) -> Vec<NodeName> {
+        let Some(named) = &entry.nodes else { return default_order(&entry.home, nodes) };
         let mut order = vec![entry.home.clone()];
         let mut fault = |message: String, label: String| {
             self.found.push(self.page.at(Severity::Error, "bad-nodes", &named.span, message).label(label));
@@ -43,6 +43,6 @@ impl Maker<'_> {
     }
 }
 
-pub(crate) fn usual(home: &NodeName, nodes: &[NodeName]) -> Vec<NodeName> {
+pub(crate) fn default_order(home: &NodeName, nodes: &[NodeName]) -> Vec<NodeName> {
     [home].into_iter().chain(nodes.iter().filter(|node| *node != home)).cloned().collect()
 }

@@ -1,43 +1,43 @@
 //! Classifies a group's storage, and warns about databases whose data is at risk.
 
-use super::Maker;
+use super::GroupBuilder;
 use super::copy::span_of;
 use super::once::{is_database, is_harmless_mount, is_in_memory, is_replicated_disk, unknown_file_system};
 use crate::configuration::Resource;
 use crate::diagnostic::Severity;
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 use std::ops::Range;
-use systole_core::level::Storage;
-use systole_core::right::CopySettings;
+use systole_core::level::StorageKind;
+use systole_core::right::ReplicaSettings;
 
 /// Classifies a group's storage. If the group has a disk, its database is assumed to store its files there.
-pub(crate) fn of(resources: &[Resource], copy: Option<CopySettings>, follows: bool) -> Storage {
+pub(crate) fn of(resources: &[Resource], copy: Option<ReplicaSettings>, follows: bool) -> StorageKind {
     let disks = || {
         resources
             .iter()
             .filter(|resource| resource.is_disk() && !is_harmless_mount(resource) && !is_in_memory(resource))
     };
-    let is_replicated = |disk: &Resource| disk.copy.is_some() || is_replicated_disk(disk);
+    let is_replicated = |disk: &Resource| disk.replica_script.is_some() || is_replicated_disk(disk);
     match copy {
-        _ if disks().next().is_none() && database(resources, follows).is_some() => Storage::Local,
+        _ if disks().next().is_none() && database(resources, follows).is_some() => StorageKind::Local,
         // The replica of a database does not cover another disk of its group.
-        Some(CopySettings { risk: false, .. }) if disks().next().is_some() && !disks().any(is_replicated) => {
-            Storage::SharedDisk
+        Some(ReplicaSettings { risk: false, .. }) if disks().next().is_some() && !disks().any(is_replicated) => {
+            StorageKind::SharedDisk
         }
-        Some(CopySettings { risk: false, .. }) => Storage::Replica,
-        Some(_) => Storage::UnsafeReplica,
-        None if disks().any(is_replicated_disk) => Storage::UnmanagedReplica,
-        None if disks().next().is_some() => Storage::SharedDisk,
-        None => Storage::None,
+        Some(ReplicaSettings { risk: false, .. }) => StorageKind::Replica,
+        Some(_) => StorageKind::UnsafeReplica,
+        None if disks().any(is_replicated_disk) => StorageKind::UnmanagedReplica,
+        None if disks().next().is_some() => StorageKind::SharedDisk,
+        None => StorageKind::None,
     }
 }
 
 /// Returns the first unreplicated database. A group that follows a leader is assumed to have its own replication.
 fn database(resources: &[Resource], follows: bool) -> Option<&Resource> {
-    resources.iter().find(|resource| !follows && resource.copy.is_none() && is_database(resource))
+    resources.iter().find(|resource| !follows && resource.replica_script.is_none() && is_database(resource))
 }
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     pub(super) fn check_file_system(&mut self, resource: &Resource, span: &Range<usize>) {
         let Some(kind) = unknown_file_system(resource) else { return };
         let message = format!("`{kind}` is not a known file system type, so the mount will probably fail");
@@ -47,13 +47,13 @@ impl Maker<'_> {
     }
 
     /// Warns about a database that can fail over without its data, or to a second writer. Replicas have warnings of their own.
-    pub(super) fn check_storage(&mut self, entry: &Entry, resources: &[Resource], copy: Option<CopySettings>) {
+    pub(super) fn check_storage(&mut self, entry: &GroupEntry, resources: &[Resource], copy: Option<ReplicaSettings>) {
         let follows = entry.follow.is_some();
         let Some(database) = database(resources, follows) else { return };
         let (span, name) = (span_of(entry, database), &database.word);
         let warning = |code, message: String| self.page.at(Severity::Warning, code, &span, message);
         let diagnostic = match of(resources, copy, follows) {
-            Storage::Local => {
+            StorageKind::Local => {
                 let message = format!("`{name}` is not replicated: it loses writes at each failover and failback");
                 warning("database-not-replicated", message)
                     .label("each node has its own data")
@@ -61,7 +61,7 @@ impl Maker<'_> {
                     .note(format!("if the database has its own replication and runs on every node, add below this line: \
                          #@ {name}: warm=yes"))
             }
-            Storage::SharedDisk if !self.guards.fence => {
+            StorageKind::SharedDisk if !self.guards.fence => {
                 let message = format!("`{name}` is on a shared disk without a fence: a split brain corrupts its data");
                 warning("database-not-fenced", message)
                     .label("two nodes can write at once")

@@ -1,11 +1,11 @@
 //! Detects duplicate groups and resources. A common mistake is to repeat a line for each node, which puts one address
 //! in two groups.
 
-use super::Maker;
-use super::once::{is_disk_of_one, is_needed};
+use super::GroupBuilder;
+use super::once::{is_exclusive, is_single_node_disk};
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::haresources::Entry;
+use crate::haresources::GroupEntry;
 use crate::words::Spanned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,17 +13,17 @@ use systole_core::{GroupId, NodeName};
 
 /// Services and addresses seen so far.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
-    services: BTreeMap<String, Holder>,
+pub(super) struct SeenResources {
+    services: BTreeMap<String, ResourceUse>,
     /// The first definition of each group.
-    lines: BTreeMap<GroupId, Line>,
+    lines: BTreeMap<GroupId, GroupDefinition>,
     /// Maps each group's set of resources to its position and home node.
     wholes: BTreeMap<BTreeSet<String>, (Range<usize>, NodeName)>,
 }
 
 /// The group in which a resource was seen.
 #[derive(Debug, Clone)]
-struct Holder {
+struct ResourceUse {
     key: String,
     home: NodeName,
     /// The resource has `warm=yes` in that group.
@@ -31,18 +31,18 @@ struct Holder {
 }
 
 #[derive(Debug)]
-struct Line {
+struct GroupDefinition {
     place: Range<usize>,
     key: String,
     words: Vec<String>,
 }
 
-impl Maker<'_> {
+impl GroupBuilder<'_> {
     /// Reports an error and returns true if a group with this ID already exists.
-    pub(super) fn twin(&mut self, entry: &Entry, first: &Spanned<String>, id: GroupId) -> bool {
+    pub(super) fn report_duplicate_group(&mut self, entry: &GroupEntry, first: &Spanned<String>, id: GroupId) -> bool {
         let words: Vec<String> = entry.words.iter().map(|word| word.value.clone()).collect();
         let Some(other) = self.seen.lines.get(&id) else {
-            let line = Line { place: entry.home_span.clone(), key: first.value.clone(), words };
+            let line = GroupDefinition { place: entry.home_span.clone(), key: first.value.clone(), words };
             self.seen.lines.insert(id, line);
             return false;
         };
@@ -57,7 +57,7 @@ impl Maker<'_> {
             self.page.at(Severity::Error, "group-twice", &first.span, why)
         } else if other.words == words {
             let message = format!("this group is already defined on line {number}; one line covers all nodes");
-            self.deleted(entry, Severity::Error, "group-twice", message)
+            self.redundant_line(entry, Severity::Error, "group-twice", message)
         } else {
             let message = format!(
                 "`{key}` is already the first resource on line {number}; each group must start with a different \
@@ -81,16 +81,17 @@ impl Maker<'_> {
 
     /// Reports resources that are in two groups. If the home nodes differ, both nodes run the resource. Most services
     /// tolerate that, but an address or a disk does not.
-    pub(super) fn once(&mut self, entry: &Entry, resources: &[Resource], key: &str) {
+    pub(super) fn report_duplicate_resources(&mut self, entry: &GroupEntry, resources: &[Resource], key: &str) {
         let whole: BTreeSet<String> = resources.iter().filter_map(Resource::identity).collect();
-        let alone = |resource: &Resource| matches!(resource.kind, ResourceKind::Address) || is_disk_of_one(resource);
+        let alone =
+            |resource: &Resource| matches!(resource.kind, ResourceKind::Address) || is_single_node_disk(resource);
         if resources.len() == entry.words.len() && !whole.is_empty() {
             if let Some((place, home)) = self.seen.wholes.get(&whole) {
                 let (elsewhere, number) = (*home != entry.home, self.number(place));
                 let message = format!("this line has the same resources as line {number}; one line covers all nodes");
                 let diagnostic = match (elsewhere, resources.iter().any(alone)) {
-                    (true, true) => self.deleted(entry, Severity::Error, "resource-twice", message),
-                    (false, _) => self.deleted(entry, Severity::Warning, "resource-twice", message),
+                    (true, true) => self.redundant_line(entry, Severity::Error, "resource-twice", message),
+                    (false, _) => self.redundant_line(entry, Severity::Warning, "resource-twice", message),
                     // One instance per node may be intentional, so offer no fix.
                     (true, false) => self
                         .page
@@ -108,9 +109,9 @@ impl Maker<'_> {
             let Some(word) = words.find(|word| word.value == resource.word) else { break };
             let Some(identity) = resource.identity() else { continue };
             let warm = resource.watching.warm == Some(true);
-            let here = Holder { key: key.to_owned(), home: entry.home.clone(), warm };
+            let here = ResourceUse { key: key.to_owned(), home: entry.home.clone(), warm };
             let Some(other) = self.seen.services.insert(identity, here.clone()) else { continue };
-            if let Some((severity, message, label)) = said_of(resource, &here, &other) {
+            if let Some((severity, message, label)) = duplicate_problem(resource, &here, &other) {
                 let diagnostic = self.page.at(severity, "resource-twice", &word.span, message);
                 self.found.push(if label.is_empty() { diagnostic } else { diagnostic.label(label) });
             }
@@ -118,13 +119,19 @@ impl Maker<'_> {
     }
 
     /// Reports a redundant line. The fix comments it out, so that no text is lost.
-    fn deleted(&self, entry: &Entry, severity: Severity, code: &'static str, message: String) -> Diagnostic {
+    fn redundant_line(
+        &self,
+        entry: &GroupEntry,
+        severity: Severity,
+        code: &'static str,
+        message: String,
+    ) -> Diagnostic {
         let home = &entry.home_span;
         let diagnostic = self.page.at(severity, code, home, message).label("delete this line");
         // Offer no fix for a continued line or one with `#@` settings: `#` disables only one line, and the settings
         // would attach to the previous group. If any node name is unknown, this line may be the only correct one.
         let doubtful = self.found.iter().any(|told| told.code == "unknown-node");
-        if doubtful || !entry.is_alone(self.page) {
+        if doubtful || !entry.is_single_line(self.page) {
             return diagnostic;
         }
         let assumption = format!("line {} is redundant, because an earlier line covers all nodes", self.number(home));
@@ -138,13 +145,17 @@ impl Maker<'_> {
 
 /// Returns the severity, message and label for a duplicate resource, or `None` if sharing is harmless: a node starts a
 /// shared service once, and stops it with the last group that uses it.
-fn said_of(resource: &Resource, here: &Holder, other: &Holder) -> Option<(Severity, String, String)> {
+fn duplicate_problem(
+    resource: &Resource,
+    here: &ResourceUse,
+    other: &ResourceUse,
+) -> Option<(Severity, String, String)> {
     let (name, also) = (&resource.word, format!("also in group `{}`", other.key));
     let (is_address, apart) = (matches!(resource.kind, ResourceKind::Address), here.home != other.home);
     if other.key == here.key {
         return Some((Severity::Warning, format!("`{name}` is listed twice in this group"), String::new()));
     }
-    if apart && (is_address || is_disk_of_one(resource)) {
+    if apart && (is_address || is_single_node_disk(resource)) {
         let message =
             format!("`{name}` is in two groups with different home nodes, so it would be active on both nodes at once");
         return Some((Severity::Error, message, format!("{also}; one line covers all nodes")));
@@ -152,11 +163,11 @@ fn said_of(resource: &Resource, here: &Holder, other: &Holder) -> Option<(Severi
     if here.warm && other.warm {
         return None;
     }
-    if is_address || !resource.is_for_many() {
+    if is_address || !resource.is_shareable() {
         let message = format!("`{name}` is in two groups; moving one group stops it while the other still needs it");
         return Some((Severity::Warning, message, also));
     }
     let message =
         format!("`{name}` is in two groups with different home nodes, so each node runs it with separate data");
-    (apart && is_needed(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
+    (apart && is_exclusive(resource) && !resource.is_disk()).then_some((Severity::Warning, message, also))
 }

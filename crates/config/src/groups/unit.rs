@@ -1,19 +1,19 @@
 //! Reports systemd units that exist but may not start: templates, masked units and aliases.
 
 use crate::configuration::{Resource, ResourceKind};
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::surroundings::Catalogue;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::surroundings::ResourceCatalogue;
 use std::ops::Range;
 
 fn full(name: &str) -> String {
     if name.contains('.') { name.to_owned() } else { format!("{name}.service") }
 }
 
-pub(super) fn tell(
-    page: Page<'_>,
+pub(super) fn check(
+    page: SourceText<'_>,
     resource: &Resource,
     span: &Range<usize>,
-    catalogue: &Catalogue,
+    catalogue: &ResourceCatalogue,
     found: &mut Vec<Diagnostic>,
 ) {
     let word = resource.word.split("::").next().unwrap_or_default();

@@ -1,12 +1,12 @@
 //! Applies and validates `warm=yes`: services that run on all of a group's nodes, so that only the address moves.
 
 use crate::configuration::{Resource, ResourceKind};
-use crate::diagnostic::{Diagnostic, Page, Severity};
-use crate::haresources::Entry;
-use crate::watching::Monitor;
+use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::haresources::GroupEntry;
+use crate::watching::MonitorInterval;
 
 /// Applies a group-level `warm=` to every service. Per-resource settings override it later.
-pub(super) fn of_group(entry: &Entry, resources: &mut [Resource]) {
+pub(super) fn of_group(entry: &GroupEntry, resources: &mut [Resource]) {
     let Some(warm) = &entry.warm else { return };
     for resource in resources.iter_mut().filter(|r| is_service(r)) {
         resource.watching.warm = Some(warm.value);
@@ -14,7 +14,12 @@ pub(super) fn of_group(entry: &Entry, resources: &mut [Resource]) {
 }
 
 /// Validates the `warm=` settings. Returns whether the group has a warm service.
-pub(super) fn check(page: Page<'_>, entry: &Entry, resources: &[Resource], found: &mut Vec<Diagnostic>) -> bool {
+pub(super) fn check(
+    page: SourceText<'_>,
+    entry: &GroupEntry,
+    resources: &[Resource],
+    found: &mut Vec<Diagnostic>,
+) -> bool {
     let one = entry.about.iter().find(|about| about.watching.warm == Some(true)).map(|about| &about.resource.span);
     let all = entry.warm.as_ref().filter(|warm| warm.value).map(|warm| &warm.span);
     let Some(span) = all.or(one) else { return false };
@@ -34,7 +39,7 @@ pub(super) fn check(page: Page<'_>, entry: &Entry, resources: &[Resource], found
             "add an address, or start the services from the init system",
         );
     }
-    if let Some(resource) = resources.iter().filter(warm).find(|r| r.watching.monitor == Some(Monitor::Off)) {
+    if let Some(resource) = resources.iter().filter(warm).find(|r| r.watching.monitor == Some(MonitorInterval::Off)) {
         let message = format!(
             "`{}` has `warm=yes` but is not monitored, so the group could move to a node where it has failed",
             resource.word

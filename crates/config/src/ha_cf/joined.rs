@@ -3,10 +3,10 @@
 //! value.
 
 use crate::address::is_interface_name;
-use crate::directives::{DIRECTIVES, Directive, Form, directive};
+use crate::directives::{DIRECTIVES, Directive, ValueSyntax, directive};
 use crate::duration;
-use crate::ha_cf::values::truth;
-use crate::words::Word;
+use crate::ha_cf::values::parse_bool;
+use crate::words::SourceWord;
 use std::net::IpAddr;
 
 /// How a `node` line is read in which a name looks like a directive: `node alpha ping beta`.
@@ -17,7 +17,7 @@ pub(crate) enum NodeLines {
 }
 
 /// Splits a line into directives, each with its values.
-pub(super) fn statements(mut line: Vec<Word>) -> Vec<Vec<Word>> {
+pub(super) fn statements(mut line: Vec<SourceWord>) -> Vec<Vec<SourceWord>> {
     let mut all = Vec::new();
     while let Some((one, rest)) = cut(&line) {
         all.push(one);
@@ -28,8 +28,8 @@ pub(super) fn statements(mut line: Vec<Word>) -> Vec<Vec<Word>> {
 }
 
 /// Splits off the first directive. Returns `None` if the line has only one.
-fn cut(line: &[Word]) -> Option<(Vec<Word>, Vec<Word>)> {
-    let first = directive(&line.first()?.text).filter(|first| first.form != Form::Line)?;
+fn cut(line: &[SourceWord]) -> Option<(Vec<SourceWord>, Vec<SourceWord>)> {
+    let first = directive(&line.first()?.text).filter(|first| first.form != ValueSyntax::Line)?;
     (1..line.len()).find_map(|at| {
         let (before, word, behind) = (&line[..at], &line[at], &line[at + 1..]);
         if at > 1 && directive(&word.text).is_some_and(|second| begins(second, behind)) {
@@ -41,53 +41,62 @@ fn cut(line: &[Word]) -> Option<(Vec<Word>, Vec<Word>)> {
             (is_value(first, head, second) && begins(second, behind)).then_some((head, second.name))
         })?;
         let cut = word.span.start + head.len();
-        let head = Word { text: head.to_owned(), span: word.span.start..cut, clean: true };
-        let name = Word { text: name.to_owned(), span: cut..word.span.end, clean: true };
+        let head = SourceWord { text: head.to_owned(), span: word.span.start..cut, clean: true };
+        let name = SourceWord { text: name.to_owned(), span: cut..word.span.end, clean: true };
         let (before, behind) = (before.iter().cloned(), behind.iter().cloned());
         Some((before.chain([head]).collect(), [name].into_iter().chain(behind).collect()))
     })
 }
 
 /// Returns whether `values` are plausible values for the directive `second`.
-fn begins(second: &Directive, values: &[Word]) -> bool {
+fn begins(second: &Directive, values: &[SourceWord]) -> bool {
     let Some(value) = values.first().map(|word| word.text.as_str()) else { return false };
     // The value may in turn have merged with a third directive.
     let heads = DIRECTIVES.iter().filter_map(|third| value.strip_suffix(third.name)).filter(|head| !head.is_empty());
     std::iter::once(value).chain(heads).any(|value| fits(second, value, values))
 }
 
-fn fits(second: &Directive, value: &str, values: &[Word]) -> bool {
-    let path = |word: &Word| word.text.starts_with('/');
+fn fits(second: &Directive, value: &str, values: &[SourceWord]) -> bool {
+    let path = |word: &SourceWord| word.text.starts_with('/');
     match second.form {
-        Form::Nodes | Form::Pings => true,
-        Form::Devices | Form::Ucast | Form::Ucast6 | Form::Mcast | Form::Mcast6 => is_interface_name(value),
-        Form::Time => duration::parse(value).is_ok(),
-        Form::Number(_) | Form::Port | Form::Baud => value.parse::<u32>().is_ok(),
-        Form::Failback | Form::NiceFailback | Form::Boolean => {
-            truth(value).is_some() || value.eq_ignore_ascii_case("legacy")
+        ValueSyntax::Nodes | ValueSyntax::Pings => true,
+        ValueSyntax::Devices | ValueSyntax::Ucast | ValueSyntax::Ucast6 | ValueSyntax::Mcast | ValueSyntax::Mcast6 => {
+            is_interface_name(value)
         }
-        Form::Path | Form::Ttys => value.starts_with('/'),
-        Form::Environment => value.contains('='),
-        Form::Only(allowed) => allowed.contains(&value),
-        Form::PingGroup => values.len() > 1,
-        Form::Facility => value == "none" || value.starts_with("local") || value == "daemon",
+        ValueSyntax::Time => duration::parse(value).is_ok(),
+        ValueSyntax::Number(_) | ValueSyntax::Port | ValueSyntax::Baud => value.parse::<u32>().is_ok(),
+        ValueSyntax::Failback | ValueSyntax::NiceFailback | ValueSyntax::Boolean => {
+            parse_bool(value).is_some() || value.eq_ignore_ascii_case("legacy")
+        }
+        ValueSyntax::Path | ValueSyntax::Ttys => value.starts_with('/'),
+        ValueSyntax::Environment => value.contains('='),
+        ValueSyntax::Only(allowed) => allowed.contains(&value),
+        ValueSyntax::PingGroup => values.len() > 1,
+        ValueSyntax::Facility => value == "none" || value.starts_with("local") || value == "daemon",
         // Require a path, because directives such as `cluster` are also plausible host names.
-        Form::Line => values.iter().take(2).any(path),
+        ValueSyntax::Line => values.iter().take(2).any(path),
     }
 }
 
 /// Returns whether `head` is clearly a complete value of `first`, so that the suffix must be the directive `second`.
 fn is_value(first: &Directive, head: &str, second: &Directive) -> bool {
     match first.form {
-        Form::Time => duration::parse(head).is_ok(),
-        Form::Number(_) | Form::Port | Form::Baud => head.parse::<u32>().is_ok(),
-        Form::Failback | Form::NiceFailback | Form::Boolean => truth(head).is_some() || head == "legacy",
-        Form::Devices => head.ends_with(|c: char| c.is_ascii_digit()),
-        Form::Ucast | Form::Ucast6 | Form::Pings | Form::PingGroup => head.parse::<IpAddr>().is_ok(),
+        ValueSyntax::Time => duration::parse(head).is_ok(),
+        ValueSyntax::Number(_) | ValueSyntax::Port | ValueSyntax::Baud => head.parse::<u32>().is_ok(),
+        ValueSyntax::Failback | ValueSyntax::NiceFailback | ValueSyntax::Boolean => {
+            parse_bool(head).is_some() || head == "legacy"
+        }
+        ValueSyntax::Devices => head.ends_with(|c: char| c.is_ascii_digit()),
+        ValueSyntax::Ucast | ValueSyntax::Ucast6 | ValueSyntax::Pings | ValueSyntax::PingGroup => {
+            head.parse::<IpAddr>().is_ok()
+        }
         // A host name cannot end in a separator, so `lb1-udp` is one name.
-        Form::Nodes if head.ends_with(['-', '_', '.']) => false,
+        ValueSyntax::Nodes if head.ends_with(['-', '_', '.']) => false,
         // `mynode` is a plausible host name, but `betabcast` is not.
-        Form::Nodes => matches!(second.form, Form::Devices | Form::Time | Form::Ttys | Form::Failback | Form::Ucast),
+        ValueSyntax::Nodes => matches!(
+            second.form,
+            ValueSyntax::Devices | ValueSyntax::Time | ValueSyntax::Ttys | ValueSyntax::Failback | ValueSyntax::Ucast
+        ),
         _ => false,
     }
 }

@@ -1,36 +1,36 @@
 //! Parses the link directives (bcast, mcast, ucast, serial), `udpport` and `baud`. A missing device is only a warning,
 //! because the daemon keeps trying to open it.
 
-use super::Parser;
+use super::HaCfParser;
 use crate::address::is_interface_name;
-use crate::configuration::Medium;
+use crate::configuration::LinkConfig;
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::directives::{Directive, Form};
+use crate::directives::{Directive, ValueSyntax};
 use crate::suggest::nearest;
-use crate::words::{Spanned, Word};
+use crate::words::{SourceWord, Spanned};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 const SPEEDS: &[u32] = &[9600, 19200, 38400, 57600, 115_200, 230_400, 460_800];
 
-impl Parser<'_> {
-    pub(super) fn medium(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+impl HaCfParser<'_> {
+    pub(super) fn medium(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         match directive.form {
-            Form::Port => return self.udpport(directive, word, values),
-            Form::Baud => return self.baud(directive, word, values),
+            ValueSyntax::Port => return self.udpport(directive, word, values),
+            ValueSyntax::Baud => return self.baud(directive, word, values),
             _ => self.file.media_tried = true,
         }
         match directive.form {
-            Form::Devices => self.bcast(directive, word, values),
-            Form::Mcast => self.mcast(word, values),
-            Form::Mcast6 => self.mcast6(word, values),
-            Form::Ucast | Form::Ucast6 => self.ucast(directive, word, values),
+            ValueSyntax::Devices => self.bcast(directive, word, values),
+            ValueSyntax::Mcast => self.mcast(word, values),
+            ValueSyntax::Mcast6 => self.mcast6(word, values),
+            ValueSyntax::Ucast | ValueSyntax::Ucast6 => self.ucast(directive, word, values),
             _ => values.iter().for_each(|value| self.serial(value)),
         }
     }
 
-    fn add(&mut self, value: Medium, span: Range<usize>) {
+    fn add(&mut self, value: LinkConfig, span: Range<usize>) {
         if self.file.media.iter().any(|m| m.value == value) {
             self.warn("medium-twice", &span, "duplicate link; remove it");
         } else {
@@ -38,15 +38,15 @@ impl Parser<'_> {
         }
     }
 
-    fn udpport(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+    fn udpport(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         let Some(value) = self.last(directive, values) else { return };
         let Some(port) = self.port_number(value) else { return };
         self.file.port = port;
         // Earlier links need no warning if they already use this port.
-        let other = |m: &Medium| match m {
-            Medium::Bcast { port: used, .. } | Medium::Ucast { port: used, .. } | Medium::Ucast6 { port: used, .. } => {
-                *used != port
-            }
+        let other = |m: &LinkConfig| match m {
+            LinkConfig::Bcast { port: used, .. }
+            | LinkConfig::Ucast { port: used, .. }
+            | LinkConfig::Ucast6 { port: used, .. } => *used != port,
             _ => false,
         };
         if self.file.media.iter().any(|m| other(&m.value)) {
@@ -54,18 +54,18 @@ impl Parser<'_> {
         }
     }
 
-    fn baud(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+    fn baud(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         let Some(value) = self.last(directive, values) else { return };
         match value.text.parse().ok().filter(|speed| SPEEDS.contains(speed)) {
             Some(speed) => self.baud = speed,
             None => {
                 let speeds: Vec<String> = SPEEDS.iter().map(u32::to_string).collect();
                 let message = format!("unsupported baud rate `{}`", value.text);
-                self.complain("bad-number", value, message, format!("expected one of: {}", speeds.join(", ")));
+                self.report_error("bad-number", value, message, format!("expected one of: {}", speeds.join(", ")));
             }
         }
         let speed = self.baud;
-        if self.file.media.iter().any(|m| matches!(m.value, Medium::Serial { baud, .. } if baud != speed)) {
+        if self.file.media.iter().any(|m| matches!(m.value, LinkConfig::Serial { baud, .. } if baud != speed)) {
             self.warn(
                 "too-late",
                 &word.span,
@@ -74,19 +74,19 @@ impl Parser<'_> {
         }
     }
 
-    fn port_number(&mut self, word: &Word) -> Option<u16> {
+    fn port_number(&mut self, word: &SourceWord) -> Option<u16> {
         let port = word.text.parse().ok().filter(|port| *port > 0);
         if port.is_none() {
-            self.complain("bad-number", word, format!("invalid UDP port `{}`", word.text), "expected 1 to 65535");
+            self.report_error("bad-number", word, format!("invalid UDP port `{}`", word.text), "expected 1 to 65535");
         }
         port
     }
 
     /// Validates an interface. Returns `None` if its name is invalid.
-    fn device(&mut self, word: &Word, broadcast: bool) -> Option<String> {
+    fn device(&mut self, word: &SourceWord, broadcast: bool) -> Option<String> {
         if !is_interface_name(&word.text) {
             let message = format!("invalid interface name `{}`", word.text);
-            self.complain("bad-interface", word, message, "expected at most 15 characters, without `/` or `:`");
+            self.report_error("bad-interface", word, message, "expected at most 15 characters, without `/` or `:`");
             return None;
         }
         let known = &self.around.interfaces;
@@ -106,7 +106,7 @@ impl Parser<'_> {
         Some(word.text.clone())
     }
 
-    fn bcast(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+    fn bcast(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         if directive.name == "udp" {
             let devices: Vec<&str> = values.iter().map(|v| v.text.as_str()).collect();
             let diagnostic =
@@ -115,14 +115,19 @@ impl Parser<'_> {
         }
         for value in values {
             if let Some(device) = self.device(value, true) {
-                self.add(Medium::Bcast { device, port: self.file.port }, value.span.clone());
+                self.add(LinkConfig::Bcast { device, port: self.file.port }, value.span.clone());
             }
         }
     }
 
     /// Returns the values if there are exactly `N`. Otherwise reports an error.
-    fn exactly<'w, const N: usize>(&mut self, word: &Word, values: &'w [Word], form: &str) -> Option<&'w [Word; N]> {
-        let exact = <&[Word; N]>::try_from(values).ok();
+    fn exactly<'w, const N: usize>(
+        &mut self,
+        word: &SourceWord,
+        values: &'w [SourceWord],
+        form: &str,
+    ) -> Option<&'w [SourceWord; N]> {
+        let exact = <&[SourceWord; N]>::try_from(values).ok();
         if exact.is_none() {
             let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
             let message = format!("`{}` takes {N} values, but has {}", word.text, values.len());
@@ -132,42 +137,42 @@ impl Parser<'_> {
         exact
     }
 
-    fn mcast(&mut self, word: &Word, values: &[Word]) {
+    fn mcast(&mut self, word: &SourceWord, values: &[SourceWord]) {
         let Some([device, group, port, ttl, back]) = self.exactly(word, values, "device group port ttl loop") else {
             return;
         };
         let address = group.text.parse().ok().filter(Ipv4Addr::is_multicast);
         if address.is_none() {
             let message = format!("`{}` is not a multicast address", group.text);
-            self.complain("bad-address", group, message, "expected 224.0.0.0 to 239.255.255.255");
+            self.report_error("bad-address", group, message, "expected 224.0.0.0 to 239.255.255.255");
         }
         let checked =
             (self.device(device, false), address, self.port_number(port), self.hops(ttl), self.loopback(back));
         if let (Some(device), Some(group), Some(port), Some(ttl), Some(loopback)) = checked {
-            self.add(Medium::Mcast { device, group, port, ttl, loopback }, word.span.clone());
+            self.add(LinkConfig::Mcast { device, group, port, ttl, loopback }, word.span.clone());
         }
     }
 
-    fn mcast6(&mut self, word: &Word, values: &[Word]) {
+    fn mcast6(&mut self, word: &SourceWord, values: &[SourceWord]) {
         let Some([device, group, port, hops, back]) = self.exactly(word, values, "device group port hops loop") else {
             return;
         };
         let address = group.text.parse().ok().filter(Ipv6Addr::is_multicast);
         if address.is_none() {
             let message = format!("`{}` is not an IPv6 multicast address", group.text);
-            self.complain("bad-address", group, message, "expected an address in ff00::/8");
+            self.report_error("bad-address", group, message, "expected an address in ff00::/8");
         }
         let checked =
             (self.device(device, false), address, self.port_number(port), self.hops(hops), self.loopback(back));
         if let (Some(device), Some(group), Some(port), Some(hops), Some(loopback)) = checked {
-            self.add(Medium::Mcast6 { device, group, port, hops, loopback }, word.span.clone());
+            self.add(LinkConfig::Mcast6 { device, group, port, hops, loopback }, word.span.clone());
         }
     }
 
-    fn hops(&mut self, word: &Word) -> Option<u8> {
+    fn hops(&mut self, word: &SourceWord) -> Option<u8> {
         let value = word.text.parse().ok().filter(|ttl| *ttl <= 4);
         if value.is_none() {
-            self.complain(
+            self.report_error(
                 "bad-number",
                 word,
                 format!("invalid multicast TTL `{}`", word.text),
@@ -177,12 +182,12 @@ impl Parser<'_> {
         value
     }
 
-    fn loopback(&mut self, word: &Word) -> Option<bool> {
+    fn loopback(&mut self, word: &SourceWord) -> Option<bool> {
         match word.text.as_str() {
             "0" => Some(false),
             "1" => Some(true),
             _ => {
-                self.complain(
+                self.report_error(
                     "bad-number",
                     word,
                     format!("invalid multicast loopback flag `{}`", word.text),
@@ -193,10 +198,10 @@ impl Parser<'_> {
         }
     }
 
-    fn ucast(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+    fn ucast(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         let Some([device, host]) = self.exactly(word, values, "device host") else { return };
         let Some(device) = self.device(device, false) else { return };
-        let six = directive.form == Form::Ucast6;
+        let six = directive.form == ValueSyntax::Ucast6;
         if host.text.parse().is_ok_and(|ip: IpAddr| ip.is_ipv6() != six) {
             let other = if six { "ucast" } else { "ucast6" };
             let diagnostic = self.page.at(
@@ -217,13 +222,14 @@ impl Parser<'_> {
         }
         self.wrong_network(&device, host);
         let (host, port) = (host.text.clone(), self.file.port);
-        let medium = if six { Medium::Ucast6 { device, host, port } } else { Medium::Ucast { device, host, port } };
+        let medium =
+            if six { LinkConfig::Ucast6 { device, host, port } } else { LinkConfig::Ucast { device, host, port } };
         self.add(medium, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));
     }
 
     /// Warns if the peer's address is in the subnet of another interface. Packets always leave through `device`, so
     /// they would not arrive.
-    fn wrong_network(&mut self, device: &str, host: &Word) {
+    fn wrong_network(&mut self, device: &str, host: &SourceWord) {
         let Ok(ip) = host.text.parse::<IpAddr>() else { return };
         let Some(right) = self.around.other_network(device, ip) else { return };
         let message =
@@ -240,10 +246,10 @@ impl Parser<'_> {
         self.found.push(diagnostic.label(format!("use `{} {ip}`, or change the address", right.name)).note(has));
     }
 
-    fn serial(&mut self, word: &Word) {
+    fn serial(&mut self, word: &SourceWord) {
         if !word.text.starts_with('/') {
             let message = format!("serial port `{}` must be an absolute path", word.text);
-            self.complain("bad-path", word, message, format!("did you mean /dev/{}?", word.text));
+            self.report_error("bad-path", word, message, format!("did you mean /dev/{}?", word.text));
             return;
         }
         let tty = PathBuf::from(&word.text);
@@ -265,14 +271,14 @@ impl Parser<'_> {
             }
             self.found.push(diagnostic);
         }
-        self.add(Medium::Serial { tty, baud: self.baud }, word.span.clone());
+        self.add(LinkConfig::Serial { tty, baud: self.baud }, word.span.clone());
     }
 }
 
 /// Builds the diagnostic for a missing interface. It is a warning, because the interface may appear later.
 pub(crate) fn missing_interface(
-    page: crate::diagnostic::Page<'_>,
-    around: &crate::surroundings::Surroundings,
+    page: crate::diagnostic::SourceText<'_>,
+    around: &crate::surroundings::HostFacts,
     name: &str,
     span: &Range<usize>,
 ) -> Diagnostic {

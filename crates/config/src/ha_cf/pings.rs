@@ -1,30 +1,30 @@
 //! Parses `ping` and `ping_group`, and recognises Heartbeat's helpers `ipfail` and `dopd`.
 
-use super::Parser;
+use super::HaCfParser;
 use crate::configuration::{GATEWAY, PingNode};
 use crate::diagnostic::Severity;
 use crate::directives::Directive;
-use crate::words::{Spanned, Word};
+use crate::words::{SourceWord, Spanned};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use systole_core::NodeName;
 
 /// The maximum number of ping hosts. Each costs one packet per heartbeat.
 const HOSTS_MAX: usize = 64;
 
-impl Parser<'_> {
+impl HaCfParser<'_> {
     /// Adds a single host as a ping node.
-    pub(super) fn ping(&mut self, word: &Word) {
+    pub(super) fn ping(&mut self, word: &SourceWord) {
         let Some(host) = self.host(word) else { return };
         self.add_ping(word, vec![host], false);
     }
 
     /// Adds this node's default gateway as a ping node.
-    pub(super) fn ping_gateway(&mut self, word: &Word) {
+    pub(super) fn ping_gateway(&mut self, word: &SourceWord) {
         self.add_ping(word, vec![GATEWAY.to_owned()], false);
     }
 
     /// Parses `ping_group NAME HOST...`.
-    pub(super) fn ping_group(&mut self, word: &Word, values: &[Word]) {
+    pub(super) fn ping_group(&mut self, word: &SourceWord, values: &[SourceWord]) {
         let Some((name, hosts)) = values.split_first().filter(|(_, hosts)| !hosts.is_empty()) else {
             let span = word.span.start..values.last().map_or(word.span.end, |v| v.span.end);
             let diagnostic =
@@ -46,12 +46,12 @@ impl Parser<'_> {
         }
     }
 
-    fn add_ping(&mut self, word: &Word, hosts: Vec<String>, group: bool) {
+    fn add_ping(&mut self, word: &SourceWord, hosts: Vec<String>, group: bool) {
         let name = match NodeName::new(&word.text) {
             Ok(name) => name,
             Err(error) => {
                 let message = format!("invalid ping node name `{}`", word.text);
-                return self.complain("bad-node-name", word, message, error.to_string());
+                return self.report_error("bad-node-name", word, message, error.to_string());
             }
         };
         let known = &self.file.pings;
@@ -60,18 +60,18 @@ impl Parser<'_> {
         }
         if known.iter().map(|p| p.value.hosts.len()).sum::<usize>() + hosts.len() > HOSTS_MAX {
             let message = format!("too many ping hosts; the limit is {HOSTS_MAX}");
-            return self.complain("too-many-pings", word, message, "over the limit");
+            return self.report_error("too-many-pings", word, message, "over the limit");
         }
         self.file.pings.push(Spanned { value: PingNode { name, hosts, group }, span: word.span.clone() });
     }
 
     /// Validates a ping host: a host name or a unicast IPv4 address.
-    fn host(&mut self, word: &Word) -> Option<String> {
+    fn host(&mut self, word: &SourceWord) -> Option<String> {
         let text = &word.text;
         let bare = text.trim_start_matches('[').trim_end_matches(']');
         if bare.parse::<Ipv6Addr>().is_ok() {
             let message = format!("`{text}` is an IPv6 address, but ping nodes support only IPv4");
-            self.complain("bad-address", word, message, "use the IPv4 address of this host");
+            self.report_error("bad-address", word, message, "use the IPv4 address of this host");
             return None;
         }
         let address = text.parse::<Ipv4Addr>();
@@ -83,7 +83,7 @@ impl Parser<'_> {
                 NodeName::new(text).err().map(|e| e.to_string())
             };
             if let Some(error) = error {
-                self.complain(
+                self.report_error(
                     "bad-address",
                     word,
                     format!("`{text}` is neither an IPv4 address nor a host name"),
@@ -94,7 +94,7 @@ impl Parser<'_> {
             return Some(text.clone());
         };
         if address.is_unspecified() || address.is_multicast() || address.is_broadcast() {
-            self.complain(
+            self.report_error(
                 "bad-address",
                 word,
                 format!("ping node `{text}` is not a unicast address"),
@@ -125,7 +125,7 @@ impl Parser<'_> {
 
     /// Handles a line about `ipfail` (ping nodes) or `dopd` (DRBD), whose functions are built into Systole. Returns
     /// whether the line was handled.
-    pub(super) fn helper(&mut self, directive: &Directive, word: &Word, values: &[Word]) -> bool {
+    pub(super) fn helper(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) -> bool {
         let program = match directive.name {
             "respawn" => values.get(1).and_then(|path| path.text.rsplit('/').next()),
             "apiauth" => values.first().map(|name| name.text.as_str()),

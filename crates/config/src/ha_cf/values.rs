@@ -1,11 +1,11 @@
 //! Parses the simple values of ha.cf: node names, durations, booleans, paths and syslog facilities.
 
-use super::Parser;
+use super::HaCfParser;
 use crate::diagnostic::Severity;
-use crate::directives::{Directive, Form};
+use crate::directives::{Directive, ValueSyntax};
 use crate::duration;
 use crate::suggest::nearest;
-use crate::words::{Spanned, Word};
+use crate::words::{SourceWord, Spanned};
 use std::path::PathBuf;
 use systole_core::{Failback, NodeName};
 
@@ -14,37 +14,37 @@ const FACILITIES: &[&str] = &[
     "local1", "local2", "local3", "local4", "local5", "local6", "local7", "none",
 ];
 
-impl Parser<'_> {
-    pub(super) fn value(&mut self, directive: &'static Directive, word: &Word, values: &[Word]) {
+impl HaCfParser<'_> {
+    pub(super) fn value(&mut self, directive: &'static Directive, word: &SourceWord, values: &[SourceWord]) {
         match directive.form {
-            Form::Nodes => self.nodes(values),
-            Form::Time => self.time(directive, values),
-            Form::Failback => self.failback(directive, values),
-            Form::NiceFailback => self.nice_failback(directive, word, values),
-            Form::Environment => self.environment(values),
-            Form::Path => self.path(directive, values),
-            Form::Facility => self.facility(directive, values),
-            Form::Number(max) => self.number(directive, values, max),
-            Form::Boolean => {
+            ValueSyntax::Nodes => self.nodes(values),
+            ValueSyntax::Time => self.time(directive, values),
+            ValueSyntax::Failback => self.failback(directive, values),
+            ValueSyntax::NiceFailback => self.nice_failback(directive, word, values),
+            ValueSyntax::Environment => self.environment(values),
+            ValueSyntax::Path => self.path(directive, values),
+            ValueSyntax::Facility => self.facility(directive, values),
+            ValueSyntax::Number(max) => self.number(directive, values, max),
+            ValueSyntax::Boolean => {
                 if let Some(value) = self.boolean(directive, values) {
                     self.file.realtime.enabled = value;
                 }
             }
-            Form::Pings => values.iter().for_each(|value| self.ping(value)),
-            Form::PingGroup => self.ping_group(word, values),
-            Form::Only(_) | Form::Line => {}
-            Form::Devices
-            | Form::Mcast
-            | Form::Mcast6
-            | Form::Ucast
-            | Form::Ucast6
-            | Form::Ttys
-            | Form::Baud
-            | Form::Port => {
+            ValueSyntax::Pings => values.iter().for_each(|value| self.ping(value)),
+            ValueSyntax::PingGroup => self.ping_group(word, values),
+            ValueSyntax::Only(_) | ValueSyntax::Line => {}
+            ValueSyntax::Devices
+            | ValueSyntax::Mcast
+            | ValueSyntax::Mcast6
+            | ValueSyntax::Ucast
+            | ValueSyntax::Ucast6
+            | ValueSyntax::Ttys
+            | ValueSyntax::Baud
+            | ValueSyntax::Port => {
                 self.medium(directive, word, values);
             }
         }
-        if !directive.adds_up()
+        if !directive.is_repeatable()
             && let Some(last) = values.last()
         {
             self.file.environment.retain(|(name, _)| name != directive.name);
@@ -53,23 +53,23 @@ impl Parser<'_> {
     }
 
     /// Validates the value of an ignored directive, so that typos are still reported.
-    pub(super) fn plausible(&mut self, directive: &Directive, values: &[Word]) -> bool {
+    pub(super) fn plausible(&mut self, directive: &Directive, values: &[SourceWord]) -> bool {
         let before = self.found.len();
         match directive.form {
-            Form::Boolean => drop(self.boolean(directive, values)),
-            Form::Number(max) => drop(self.whole(directive, values, max)),
-            Form::Path => drop(self.absolute(directive, values)),
-            Form::Time => {
+            ValueSyntax::Boolean => drop(self.boolean(directive, values)),
+            ValueSyntax::Number(max) => drop(self.whole(directive, values, max)),
+            ValueSyntax::Path => drop(self.absolute(directive, values)),
+            ValueSyntax::Time => {
                 if let Some(word) = self.last(directive, values)
                     && let Err(error) = duration::parse(&word.text)
                 {
-                    self.complain("bad-time", word, format!("invalid duration `{}`", word.text), error.to_string());
+                    self.report_error("bad-time", word, format!("invalid duration `{}`", word.text), error.to_string());
                 }
             }
-            Form::Only(allowed) => {
+            ValueSyntax::Only(allowed) => {
                 for word in values.iter().filter(|v| !allowed.contains(&v.text.as_str())) {
                     let message = format!("invalid value for `{}`: `{}`", directive.name, word.text);
-                    self.complain("bad-value", word, message, format!("expected one of: {}", allowed.join(", ")));
+                    self.report_error("bad-value", word, message, format!("expected one of: {}", allowed.join(", ")));
                 }
             }
             _ => {}
@@ -77,12 +77,12 @@ impl Parser<'_> {
         self.found.len() == before
     }
 
-    fn nodes(&mut self, values: &[Word]) {
+    fn nodes(&mut self, values: &[SourceWord]) {
         for word in values {
             match NodeName::new(&word.text) {
                 Err(error) => {
                     let message = format!("invalid node name `{}`", word.text);
-                    self.complain("bad-node-name", word, message, error.to_string());
+                    self.report_error("bad-node-name", word, message, error.to_string());
                 }
                 Ok(name) if self.file.nodes.iter().any(|n| n.value == name) => {
                     self.warn("node-twice", &word.span, format!("node `{name}` is listed twice"));
@@ -92,7 +92,7 @@ impl Parser<'_> {
         }
     }
 
-    fn time(&mut self, directive: &'static Directive, values: &[Word]) {
+    fn time(&mut self, directive: &'static Directive, values: &[SourceWord]) {
         let Some(word) = self.last(directive, values) else { return };
         match duration::parse(&word.text) {
             Ok(value) => drop(self.file.times.insert(directive.name, Spanned { value, span: word.span.clone() })),
@@ -107,32 +107,32 @@ impl Parser<'_> {
         }
     }
 
-    fn boolean(&mut self, directive: &Directive, values: &[Word]) -> Option<bool> {
+    fn boolean(&mut self, directive: &Directive, values: &[SourceWord]) -> Option<bool> {
         let word = self.last(directive, values)?;
-        let value = truth(&word.text);
+        let value = parse_bool(&word.text);
         if value.is_none() {
             let message = format!("invalid boolean `{}`", word.text);
-            self.complain("bad-value", word, message, "expected on or off (also true/false, yes/no, y/n, 1/0)");
+            self.report_error("bad-value", word, message, "expected on or off (also true/false, yes/no, y/n, 1/0)");
         }
         value
     }
 
-    fn failback(&mut self, directive: &Directive, values: &[Word]) {
+    fn failback(&mut self, directive: &Directive, values: &[SourceWord]) {
         let Some(word) = self.last(directive, values) else { return };
-        self.file.failback = match truth(&word.text) {
+        self.file.failback = match parse_bool(&word.text) {
             Some(true) => Some(Failback::On),
             Some(false) => Some(Failback::Off),
             None if word.text.eq_ignore_ascii_case("legacy") => Some(Failback::Legacy),
             None => {
                 let message = format!("invalid value for `auto_failback`: `{}`", word.text);
-                self.complain("bad-value", word, message, "expected on, off or legacy");
+                self.report_error("bad-value", word, message, "expected on, off or legacy");
                 // Use a placeholder, so that the directive is not also reported as missing.
                 Some(Failback::Legacy)
             }
         };
     }
 
-    fn nice_failback(&mut self, directive: &Directive, word: &Word, values: &[Word]) {
+    fn nice_failback(&mut self, directive: &Directive, word: &SourceWord, values: &[SourceWord]) {
         let Some(value) = self.boolean(directive, values) else { return };
         let (failback, text) = if value { (Failback::Off, "off") } else { (Failback::Legacy, "legacy") };
         self.file.failback = Some(failback);
@@ -143,14 +143,14 @@ impl Parser<'_> {
         self.found.push(diagnostic);
     }
 
-    fn environment(&mut self, values: &[Word]) {
+    fn environment(&mut self, values: &[SourceWord]) {
         for word in values {
             let pair = word.text.split_once('=').filter(|(name, _)| is_variable(name));
             match pair {
                 Some((name, value)) => self.file.environment.push((name.to_owned(), value.to_owned())),
                 None => {
                     let message = format!("`{}` is not of the form NAME=VALUE", word.text);
-                    self.complain(
+                    self.report_error(
                         "bad-value",
                         word,
                         message,
@@ -161,17 +161,17 @@ impl Parser<'_> {
         }
     }
 
-    fn absolute(&mut self, directive: &Directive, values: &[Word]) -> Option<PathBuf> {
+    fn absolute(&mut self, directive: &Directive, values: &[SourceWord]) -> Option<PathBuf> {
         let word = self.last(directive, values)?;
         if word.text.starts_with('/') {
             return Some(PathBuf::from(&word.text));
         }
         let message = format!("`{}` needs an absolute path", directive.name);
-        self.complain("bad-path", word, message, "does not begin with `/`");
+        self.report_error("bad-path", word, message, "does not begin with `/`");
         None
     }
 
-    fn path(&mut self, directive: &Directive, values: &[Word]) {
+    fn path(&mut self, directive: &Directive, values: &[SourceWord]) {
         let Some(path) = self.absolute(directive, values) else { return };
         match directive.name {
             "logfile" => self.file.logging.logfile = Some(path),
@@ -186,7 +186,7 @@ impl Parser<'_> {
         }
     }
 
-    fn facility(&mut self, directive: &Directive, values: &[Word]) {
+    fn facility(&mut self, directive: &Directive, values: &[SourceWord]) {
         let Some(word) = self.last(directive, values) else { return };
         let name = word.text.to_ascii_lowercase();
         if FACILITIES.contains(&name.as_str()) {
@@ -197,26 +197,26 @@ impl Parser<'_> {
             || format!("expected one of: {}", FACILITIES.join(", ")),
             |near| format!("did you mean `{near}`?"),
         );
-        self.complain("bad-facility", word, format!("unknown syslog facility `{}`", word.text), label);
+        self.report_error("bad-facility", word, format!("unknown syslog facility `{}`", word.text), label);
     }
 
-    fn whole(&mut self, directive: &Directive, values: &[Word], max: u32) -> Option<u32> {
+    fn whole(&mut self, directive: &Directive, values: &[SourceWord], max: u32) -> Option<u32> {
         let word = self.last(directive, values)?;
         let value = word.text.parse().ok().filter(|value| *value <= max);
         if value.is_none() {
             let message = format!("invalid value for `{}`: `{}`", directive.name, word.text);
-            self.complain("bad-number", word, message, format!("expected an integer from 0 to {max}"));
+            self.report_error("bad-number", word, message, format!("expected an integer from 0 to {max}"));
         }
         value
     }
 
-    fn number(&mut self, directive: &Directive, values: &[Word], max: u32) {
+    fn number(&mut self, directive: &Directive, values: &[SourceWord], max: u32) {
         let Some(value) = self.whole(directive, values, max).and_then(|v| u8::try_from(v).ok()) else { return };
         match directive.name {
             "debug" => self.file.logging.debug = value,
             _ if value == 0 => {
                 if let Some(word) = values.last() {
-                    self.complain("bad-number", word, "`rtprio` cannot be 0", "expected 1 to 99");
+                    self.report_error("bad-number", word, "`rtprio` cannot be 0", "expected 1 to 99");
                 }
             }
             _ => self.file.realtime.priority = Some(value),
@@ -230,7 +230,7 @@ fn is_variable(name: &str) -> bool {
 }
 
 /// Parses a boolean, ignoring case.
-pub(crate) fn truth(text: &str) -> Option<bool> {
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "on" | "yes" | "y" | "1" => Some(true),
         "false" | "off" | "no" | "n" | "0" => Some(false),

@@ -1,26 +1,28 @@
 //! Diagnoses haresources lines that do not start with a known node: a typo, a missing space, a resource or a comment. A
 //! fix is offered only if the intent is unambiguous.
 
-use super::{Entry, Parser};
+use super::{GroupEntry, HaresourcesParser};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::lookup::{self, is_bare_address, looks_like_resource};
 use crate::nodes;
 use crate::suggest::nearest;
-use crate::words::Word;
+use crate::words::SourceWord;
 use systole_core::NodeName;
 
 /// The comment markers of other file formats.
-const REMARKS: [&str; 7] = ["//", ";", "--", "/*", "*", "%", "!"];
+const COMMENT_MARKERS: [&str; 7] = ["//", ";", "--", "/*", "*", "%", "!"];
 
-impl Parser<'_> {
-    pub(super) fn no_node(&mut self, first: &Word, all: &[Word], end: usize) {
+impl HaresourcesParser<'_> {
+    pub(super) fn no_node(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         let second_is_argument = all.get(1).is_some_and(|w| w.text.starts_with("::"));
         let resource = second_is_argument || looks_like_resource(&first.text, self.catalogue);
-        if REMARKS.iter().any(|mark| first.text.starts_with(mark)) {
-            self.remark(first, end, format!("comments must start with `#`, not `{}`", first.text));
+        if COMMENT_MARKERS.iter().any(|mark| first.text.starts_with(mark)) {
+            self.report_comment(first, end, format!("comments must start with `#`, not `{}`", first.text));
         } else if self.nodes.is_empty() && !resource {
             self.without_nodes(first, all, end);
-        } else if lookup::resource(&first.text, self.catalogue).is_err() && self.grown_together(first, all, end) {
+        } else if lookup::resource(&first.text, self.catalogue).is_err()
+            && self.split_node_and_resource(first, all, end)
+        {
         } else if let Some(home) = nodes::meant(self.nodes, &first.text) {
             let home = home.clone();
             self.named = true;
@@ -30,18 +32,18 @@ impl Parser<'_> {
         } else if resource {
             self.without_node(first, all, end);
         } else {
-            self.stranger(first, all, end);
+            self.unknown_first_word(first, all, end);
         }
     }
 
-    fn remark(&mut self, first: &Word, end: usize, message: String) {
+    fn report_comment(&mut self, first: &SourceWord, end: usize, message: String) {
         let diagnostic = self.page.at(Severity::Error, "remark", &(first.span.start..end), message);
         let edits = vec![(first.span.start..first.span.start, "#".to_owned())];
         let assumption = format!("the line that starts with `{}` is a comment", first.text);
         self.found.push(self.page.fixed(diagnostic.label("start the line with `#`"), edits, assumption));
     }
 
-    fn unknown_node(&self, first: &Word) -> Diagnostic {
+    fn unknown_node(&self, first: &SourceWord) -> Diagnostic {
         let names: Vec<&str> = self.nodes.iter().map(NodeName::as_str).collect();
         let message = format!("node `{}` is not defined in ha.cf", first.text);
         let diagnostic = self.page.at(Severity::Error, "unknown-node", &first.span, message);
@@ -49,7 +51,7 @@ impl Parser<'_> {
     }
 
     /// Accepts any valid node name. ha.cf defines no nodes to compare with, which is reported separately.
-    fn without_nodes(&mut self, first: &Word, all: &[Word], end: usize) {
+    fn without_nodes(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         match NodeName::new(&first.text) {
             Ok(name) => self.add(name, first, all, end),
             Err(error) => {
@@ -62,7 +64,7 @@ impl Parser<'_> {
 
     /// Handles a missing space between node and resource, as in `n110.0.0.5`. Returns false if the word cannot be split
     /// that way.
-    fn grown_together(&mut self, first: &Word, all: &[Word], end: usize) -> bool {
+    fn split_node_and_resource(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) -> bool {
         let resource = |rest: &str| is_bare_address(rest) || lookup::resource(rest, self.catalogue).is_ok();
         let names = self.nodes.iter().flat_map(|node| [(node, node.as_str()), (node, node.short())]);
         let split = names.filter_map(|(node, name)| {
@@ -83,8 +85,8 @@ impl Parser<'_> {
                 let diagnostic = diagnostic.label(format!("use {}", told(way)));
                 let assumption = format!("`{}` is node {home} and the resource `{rest}`", first.text);
                 self.found.push(self.page.fixed(diagnostic, vec![(cut..cut, " ".to_owned())], assumption));
-                let node = Word { text: home.to_string(), span: first.span.start..cut, clean: true };
-                let mut words = vec![node, Word { text: rest.clone(), span: cut..first.span.end, clean: true }];
+                let node = SourceWord { text: home.to_string(), span: first.span.start..cut, clean: true };
+                let mut words = vec![node, SourceWord { text: rest.clone(), span: cut..first.span.end, clean: true }];
                 words.extend(all.iter().skip(1).cloned());
                 let (home, node) = (home.clone(), words[0].clone());
                 self.add(home, &node, &words, end);
@@ -99,8 +101,8 @@ impl Parser<'_> {
     }
 
     /// Handles any other first word. It is usually a placeholder from a manual, such as `master`, or comment text.
-    fn stranger(&mut self, first: &Word, all: &[Word], end: usize) {
-        let known = |word: &Word| {
+    fn unknown_first_word(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
+        let known = |word: &SourceWord| {
             word.text.contains("::") || lookup::resource(&word.text, self.catalogue).map_or_else(|no| no.sure, |_| true)
         };
         let rest = all.get(1..).unwrap_or_default();
@@ -108,7 +110,7 @@ impl Parser<'_> {
         if !group && self.after_comment && !rest.iter().any(known) {
             let message =
                 format!("unknown node `{}`; this line looks like a continuation of the comment above", first.text);
-            return self.remark(first, end, message);
+            return self.report_comment(first, end, message);
         }
         let Some(home) = self.nodes.first().cloned() else { return };
         // With nodes `web1` and `web2`, `web3` is an undeclared node rather than a placeholder.
@@ -136,7 +138,7 @@ impl Parser<'_> {
     }
 
     /// Handles a line that starts with a resource: it either continues the previous line or lacks its node.
-    fn without_node(&mut self, first: &Word, all: &[Word], end: usize) {
+    fn without_node(&mut self, first: &SourceWord, all: &[SourceWord], end: usize) {
         let page = self.page;
         let message = format!("the line starts with the resource `{}` instead of a node name", first.text);
         let diagnostic = page.at(Severity::Error, "line-starts-with-resource", &first.span, message);
@@ -178,12 +180,12 @@ impl Parser<'_> {
         let assumption = format!("{home}, the first node in ha.cf, is the home node of `{}`", first.text);
         self.guessed.push((self.found.len(), String::new()));
         self.found.push(page.fixed(diagnostic, edits, assumption));
-        self.entries.push(Entry::new(home, first.span.clone(), resources, end));
+        self.entries.push(GroupEntry::new(home, first.span.clone(), resources, end));
     }
 
     /// Withdraws the fixes that guess the home node, unless all lines use the same placeholder. With different first
     /// words, the order in ha.cf does not reveal which node each one means.
-    pub(super) fn settle_guesses(&mut self) {
+    pub(super) fn drop_ambiguous_fixes(&mut self) {
         let first = self.nodes.first().map(NodeName::as_str);
         // If a resource has the first node's name, the fix would merge two different names.
         let elsewhere = |word: &str| first.is_some_and(|first| first.eq_ignore_ascii_case(word));

@@ -1,14 +1,14 @@
 //! Detects two groups on one line, where a lost line break has put a node name among the resources.
 
-use super::Parser;
+use super::HaresourcesParser;
 use crate::diagnostic::Severity;
-use crate::words::Word;
+use crate::words::SourceWord;
 use crate::{lookup, nodes};
 
-impl Parser<'_> {
+impl HaresourcesParser<'_> {
     /// Reports a second group on this line, and returns the index of its first word.
-    pub(super) fn joined(&mut self, all: &[Word]) -> Option<usize> {
-        let is_node = |word: &Word| {
+    pub(super) fn joined(&mut self, all: &[SourceWord]) -> Option<usize> {
+        let is_node = |word: &SourceWord| {
             nodes::find(self.nodes, &word.text).is_some() && lookup::resource(&word.text, self.catalogue).is_err()
         };
         // Both groups need at least one resource.

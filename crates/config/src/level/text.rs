@@ -1,7 +1,7 @@
 //! Describes protection levels for `check`, `status` and `rehearse`.
 
 use std::time::Duration;
-use systole_core::level::{Limit, Storage};
+use systole_core::level::{LevelLimit, StorageKind};
 use systole_core::{LinkName, Timing};
 
 /// The time after deadtime within which the cluster reacts to a killed daemon.
@@ -24,60 +24,62 @@ pub fn line(link: &LinkName) -> String {
 }
 
 /// Returns the fault that causes a split brain, in the syntax of `systole plan`. `None` for level 2 and above.
-pub fn fault(limit: &Limit, timing: &Timing) -> Option<String> {
+pub fn fault(limit: &LevelLimit, timing: &Timing) -> Option<String> {
     match limit {
-        Limit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
-        Limit::NoExpiry { node, link, .. } | Limit::OutlivesDaemon { node, link: Some(link), .. } => {
+        LevelLimit::SingleLink { link, .. } => Some(format!("silent {}", link.0)),
+        LevelLimit::NoExpiry { node, link, .. } | LevelLimit::OutlivesDaemon { node, link: Some(link), .. } => {
             let seconds = timing.deadtime().saturating_add(REACTED).as_millis().div_ceil(1000);
             Some(format!("kill-both {node} and after {seconds} silent {}", link.0))
         }
-        Limit::OutlivesDaemon { node, link: None, .. } => Some(format!("kill-both {node}")),
-        Limit::NoProbe { node, .. } => Some(format!("filter {node}")),
+        LevelLimit::OutlivesDaemon { node, link: None, .. } => Some(format!("kill-both {node}")),
+        LevelLimit::NoProbe { node, .. } => Some(format!("filter {node}")),
         _ => None,
     }
 }
 
 /// The reason why a level is not higher.
-pub fn because(limit: &Limit) -> String {
+pub fn because(limit: &LevelLimit) -> String {
     match limit {
-        Limit::SingleLink { group, link } => {
+        LevelLimit::SingleLink { group, link } => {
             format!("if {} fails, no link is left for heartbeats, and both nodes run {group}", link.0)
         }
-        Limit::NoExpiry { group, node, link } => format!(
+        LevelLimit::NoExpiry { group, node, link } => format!(
             "if the daemon on {node} is killed, the address of {group} does not expire, and a failure of {} then \
              starts the group on a second node",
             link.0
         ),
-        Limit::OutlivesDaemon { group, node, .. } => format!(
+        LevelLimit::OutlivesDaemon { group, node, .. } => format!(
             "if the daemon on {node} is killed, {group} keeps running there beyond deadtime, and no ARP probe \
              prevents a second node from starting it"
         ),
-        Limit::NoProbe { group, .. } => {
+        LevelLimit::NoProbe { group, .. } => {
             format!("if a firewall drops all heartbeats, no ARP probe prevents both nodes from running {group}")
         }
-        Limit::NoWitness => "without a witness, two nodes cannot tell a partition from a node failure".to_owned(),
-        Limit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
-        Limit::QuorumInactive => "quorum is configured but not active".to_owned(),
-        Limit::FenceUntested => {
+        LevelLimit::NoWitness => "without a witness, two nodes cannot tell a partition from a node failure".to_owned(),
+        LevelLimit::NodeCount => "a quorum needs three nodes, or two nodes and a witness".to_owned(),
+        LevelLimit::QuorumInactive => "quorum is configured but not active".to_owned(),
+        LevelLimit::FenceUntested => {
             "a fence device must have passed `systole fence test` and be reachable to raise the protection level"
                 .to_owned()
         }
-        Limit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
-        Limit::ReplicaNotReady => "a replica must be healthy and in sync to raise the protection level".to_owned(),
-        Limit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
-        Limit::None => "this is the highest level".to_owned(),
+        LevelLimit::UnsafeData { group, storage } => format!("the group {group} {}", risk(*storage)),
+        LevelLimit::ReplicaNotReady => "a replica must be healthy and in sync to raise the protection level".to_owned(),
+        LevelLimit::NoData => "no group has a synchronous replica or a shared disk to protect".to_owned(),
+        LevelLimit::None => "this is the highest level".to_owned(),
     }
 }
 
-fn risk(storage: Storage) -> &'static str {
+fn risk(storage: StorageKind) -> &'static str {
     match storage {
-        Storage::None | Storage::Local => "has a database without a replica, which loses writes at each failover",
-        Storage::SharedDisk => "has a shared disk, which needs a tested fence for every node",
-        Storage::UnsafeSharedDisk => {
+        StorageKind::None | StorageKind::Local => {
+            "has a database without a replica, which loses writes at each failover"
+        }
+        StorageKind::SharedDisk => "has a shared disk, which needs a tested fence for every node",
+        StorageKind::UnsafeSharedDisk => {
             "has a shared disk and `stop-fail ignore`, so two nodes write to it after a failed stop"
         }
-        Storage::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
-        Storage::UnsafeReplica => "may run without its replica during a partition, which can lose committed writes",
-        Storage::Replica => "has a replica, which needs a quorum",
+        StorageKind::UnmanagedReplica => "has a replica that Systole does not control, which can lose committed writes",
+        StorageKind::UnsafeReplica => "may run without its replica during a partition, which can lose committed writes",
+        StorageKind::Replica => "has a replica, which needs a quorum",
     }
 }

@@ -47,9 +47,9 @@ fn names_of_a_series_are_never_taken_for_each_other() {
         ("bet", None),
         ("ooooo", None),
     ] {
-        assert_eq!(meant(typed, words), sure, "{typed}");
+        assert_eq!(unambiguous_match(typed, words), sure, "{typed}");
     }
-    assert_eq!(meant("vlpha", ["alpha", "ulpha"]), None, "both are as near");
+    assert_eq!(unambiguous_match("vlpha", ["alpha", "ulpha"]), None, "both are as near");
 }
 
 #[test]

@@ -42,8 +42,13 @@ fn every_encoding_gives_the_same_text() {
 fn a_stray_byte_in_a_remark_or_a_key_stays_there() {
     for (written, kind, text, said) in [
         ("# a\rb\nnode a\n", FileKind::HaCf, "# a\rb\nnode a\n", &["carriage-return-in-remark"][..]),
-        ("# a\rnode b\rbcast c\rdeadtime 5\n", FileKind::HaCf, "# a\nnode b\nbcast c\ndeadtime 5\n", &[ODD[1]]),
-        ("node a\rbcast b\ndeadtime 5\n", FileKind::HaCf, "node a\nbcast b\ndeadtime 5\n", &[ODD[1]]),
+        (
+            "# a\rnode b\rbcast c\rdeadtime 5\n",
+            FileKind::HaCf,
+            "# a\nnode b\nbcast c\ndeadtime 5\n",
+            &[ENCODING_CODES[1]],
+        ),
+        ("node a\rbcast b\ndeadtime 5\n", FileKind::HaCf, "node a\nbcast b\ndeadtime 5\n", &[ENCODING_CODES[1]]),
         ("# a\0b\nnode a\n", FileKind::HaCf, "# a\0b\nnode a\n", &[]),
         ("node a\0b\n", FileKind::HaCf, "", &["no-text"]),
         ("auth 1\n1 sha1 k\re\0y\n", FileKind::Authkeys, "auth 1\n1 sha1 k\re\0y\n", &[]),
@@ -54,7 +59,7 @@ fn a_stray_byte_in_a_remark_or_a_key_stays_there() {
 }
 
 #[test]
-fn what_is_no_text_is_told_in_one_sentence() {
+fn non_text_files_get_a_single_error() {
     for bytes in [&b"PK\x03\x04docx"[..], b"{\\rtf1", b"<html>", b"a\0b\0\0", b"\xff\xfea", b"\xff\xfe\0\xd8a\0"] {
         assert_eq!(read(bytes, FileKind::Haresources), (String::new(), vec!["no-text"]), "{bytes:?}");
     }

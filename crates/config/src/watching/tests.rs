@@ -20,7 +20,7 @@ fn checks_are_read_as_they_are_shown() {
 }
 
 #[test]
-fn what_is_no_check_is_told() {
+fn invalid_checks_are_explained() {
     for (text, why) in [
         ("htp://web/", "one of: http://HOST"),
         ("http", "one of: http://HOST"),
@@ -45,19 +45,19 @@ fn what_is_no_check_is_told() {
 #[test]
 fn times_counts_and_words() {
     let seconds = Duration::from_secs;
-    assert_eq!(monitor("15s"), Ok(Monitor::Every(seconds(15))));
-    assert_eq!(monitor("off"), Ok(Monitor::Off));
+    assert_eq!(monitor("15s"), Ok(MonitorInterval::Every(seconds(15))));
+    assert_eq!(monitor("off"), Ok(MonitorInterval::Off));
     assert!(monitor("on").unwrap_err().to_string().ends_with("a duration such as 10s, or off"));
     assert!(monitor("0").unwrap_err().to_string().starts_with("the duration must be greater than zero"));
-    assert_eq!(retries("3/10m"), Ok(Retries { count: 3, within: seconds(600) }));
-    assert_eq!(retries("0/1h"), Ok(Retries { count: 0, within: seconds(3600) }));
+    assert_eq!(retries("3/10m"), Ok(RetryLimit { count: 3, within: seconds(600) }));
+    assert_eq!(retries("0/1h"), Ok(RetryLimit { count: 0, within: seconds(3600) }));
     for bad in ["3", "3/", "/10m", "x/10m", "-1/10m", "3/0", "2000/10m", "3/10x"] {
         assert!(retries(bad).is_err(), "{bad}");
     }
     assert_eq!(stop_fail("ignore"), Ok(StopFail::Ignore));
     assert!(stop_fail("reset").unwrap_err().to_string().contains("watchdog"));
     assert_eq!(stop_fail("blok"), Err(SettingError::NotOneOf(&["block", "ignore"])));
-    assert_eq!(expect("200"), Ok(Expect::Status(200)));
-    assert_eq!(expect("fine"), Ok(Expect::Text("fine".into())));
+    assert_eq!(expect("200"), Ok(ExpectedResponse::Status(200)));
+    assert_eq!(expect("fine"), Ok(ExpectedResponse::Text("fine".into())));
     assert!(expect("600").is_err() && expect("").is_err() && expect("99").is_err());
 }

@@ -25,7 +25,7 @@ fn unprintable_bytes_keep_their_place() {
 #[test]
 fn comments_and_extensions() {
     let line = |text: &'static str| {
-        lines(text.as_bytes()).next().unwrap_or(Line { start: 0, bytes: b"", carriage_return: false })
+        lines(text.as_bytes()).next().unwrap_or(SourceLine { start: 0, bytes: b"", carriage_return: false })
     };
     assert_eq!(line("node a # b").code().bytes, b"node a ");
     assert_eq!(line("  #@ name=x").extension(), Some((4, &b" name=x"[..])));

@@ -1,7 +1,9 @@
 //! Sample configuration files and hosts for tests.
 #![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use systole_config::{Catalogue, Diagnostic, FileKind, InterfaceFact, Severity, SourceFile, Sources, Surroundings};
+use systole_config::{
+    ConfigSources, Diagnostic, FileKind, HostFacts, InterfaceFact, ResourceCatalogue, Severity, SourceFile,
+};
 
 pub const GOOD_HA_CF: &str = "keepalive 2\ndeadtime 10\nwarntime 6\ninitdead 60\nbcast eth0\nserial /dev/ttyS0\nauto_failback on\nnode nico.test.local dracofeu\n";
 pub const GOOD_HARESOURCES: &str = "nico.test.local IPaddr2::192.168.1.236/24/eth0:0 apache2 MailTo::root\n";
@@ -11,28 +13,28 @@ pub fn file(name: &str, text: &[u8], mode: u32) -> SourceFile {
     SourceFile { path: format!("/etc/ha.d/{name}").into(), text: text.to_vec().into(), mode, uid: 0 }
 }
 
-pub fn sources(ha_cf: &[u8], haresources: &[u8], authkeys: &[u8]) -> Sources {
-    Sources {
+pub fn sources(ha_cf: &[u8], haresources: &[u8], authkeys: &[u8]) -> ConfigSources {
+    ConfigSources {
         ha_cf: Ok(file("ha.cf", ha_cf, 0o644)),
         haresources: Ok(file("haresources", haresources, 0o644)),
         authkeys: Ok(file("authkeys", authkeys, 0o600)),
     }
 }
 
-pub fn with_ha_cf(text: &str) -> Sources {
+pub fn with_ha_cf(text: &str) -> ConfigSources {
     sources(text.as_bytes(), GOOD_HARESOURCES.as_bytes(), GOOD_AUTHKEYS.as_bytes())
 }
 
-pub fn with_haresources(text: &str) -> Sources {
+pub fn with_haresources(text: &str) -> ConfigSources {
     sources(GOOD_HA_CF.as_bytes(), text.as_bytes(), GOOD_AUTHKEYS.as_bytes())
 }
 
-pub fn with_authkeys(text: &str) -> Sources {
+pub fn with_authkeys(text: &str) -> ConfigSources {
     sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), text.as_bytes())
 }
 
 /// Returns the tutorial's files verbatim. authkeys has mode 0644, as an editor would create it.
-pub fn tutorial() -> Sources {
+pub fn tutorial() -> ConfigSources {
     let mut sources = sources(
         include_bytes!("../tutorial/ha.cf"),
         include_bytes!("../tutorial/haresources"),
@@ -43,15 +45,15 @@ pub fn tutorial() -> Sources {
 }
 
 /// A Debian machine with eth0, a serial port, Apache and a mailer; no systemd.
-pub fn machine(uname: &str) -> Surroundings {
+pub fn machine(uname: &str) -> HostFacts {
     let interface = |name: &str, has_broadcast, address: [u8; 4], prefix| InterfaceFact {
         name: name.into(),
         has_broadcast,
-        has_others: name != "lo",
+        reaches_other_hosts: name != "lo",
         networks: vec![(address.into(), prefix)],
     };
     let init = |name: &str| (name.to_owned(), format!("/etc/init.d/{name}").into());
-    Surroundings {
+    HostFacts {
         uname: uname.into(),
         my_uid: 0,
         nodeinfo: None,
@@ -61,13 +63,13 @@ pub fn machine(uname: &str) -> Surroundings {
             interface("eth1", true, [10, 9, 0, 1], 24),
         ],
         ttys: vec!["/dev/ttyS0".into(), "/dev/ttyS1".into()],
-        catalogue: Catalogue {
+        catalogue: ResourceCatalogue {
             resource_d: [("Filesystem".to_owned(), "/etc/ha.d/resource.d/Filesystem".into())].into(),
             shipped: std::collections::BTreeMap::new(),
-            copies: std::collections::BTreeSet::new(),
+            replica_scripts: std::collections::BTreeSet::new(),
             reporting: std::collections::BTreeSet::new(),
             lsb: [init("apache2"), init("postfix"), init("floatip")].into(),
-            deaf: ["/etc/init.d/floatip".into()].into(),
+            without_status: ["/etc/init.d/floatip".into()].into(),
             units: ["apache2.service".to_owned(), "postfix.service".to_owned(), "openvpn@.service".to_owned()].into(),
             empty: std::collections::BTreeSet::new(),
             masked: std::collections::BTreeSet::new(),
@@ -89,12 +91,12 @@ pub fn machine(uname: &str) -> Surroundings {
     }
 }
 
-pub fn nico() -> Surroundings {
+pub fn nico() -> HostFacts {
     machine("nico.test.local")
 }
 
 /// Marks systemd as running on the host.
-pub fn with_systemd(mut machine: Surroundings) -> Surroundings {
+pub fn with_systemd(mut machine: HostFacts) -> HostFacts {
     machine.catalogue.systemd_runs = true;
     machine
 }

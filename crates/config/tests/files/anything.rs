@@ -4,7 +4,7 @@
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, full, nico, sources};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use systole_config::{Severity, Sources, fix, read};
+use systole_config::{ConfigSources, Severity, fix, read};
 
 /// Fragments of valid syntax, so that random files reach deep into the parsers.
 const PIECES: &[&str] = &[
@@ -86,7 +86,7 @@ fn text() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-fn files() -> impl Strategy<Value = Sources> {
+fn files() -> impl Strategy<Value = ConfigSources> {
     let or = |good: &'static str| prop_oneof![text(), Just(good.as_bytes().to_vec())];
     (or(GOOD_HA_CF), or(GOOD_HARESOURCES), or(GOOD_AUTHKEYS)).prop_map(|(a, b, c)| sources(&a, &b, &c))
 }
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn mending_twice_is_mending_once(files in files()) {
+    fn fixing_is_idempotent(files in files()) {
         let once = fix(&files, &nico());
         let twice = fix(&once.sources, &nico());
         prop_assert!(twice.files.is_empty(), "{:?} -> {:?}", once.sources, twice.files);

@@ -1,7 +1,7 @@
 //! authkeys: keys, faults, permissions, and that no secret is ever shown.
 
 use crate::common::{brief, full, nico, with_authkeys};
-use systole_config::{DirectoryFact, FileKind, Key, Method, Rotation, Severity, fix, read};
+use systole_config::{AuthKey, AuthMethod, DirectoryFact, FileKind, KeyRotation, Severity, fix, read};
 
 const SECRET: &str = "Tr0ub4dor&3-and-more";
 const SEALED: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
@@ -18,8 +18,11 @@ fn several_keys_are_read() {
     let text = "# keys\n\nauth 2\n 1\tmd5  one # old\n2 sha1 two#part\n15 crc # none\n";
     let keys = read(&with_authkeys(text), &nico()).authkeys.unwrap();
     assert_eq!(keys.active, 2);
-    let all: Vec<(u8, Method, &[u8])> = keys.keys.iter().map(|k| (k.index, k.method, k.secret())).collect();
-    assert_eq!(all, [(1, Method::Md5, &b"one"[..]), (2, Method::Sha1, b"two#part"), (15, Method::Crc, b"")]);
+    let all: Vec<(u8, AuthMethod, &[u8])> = keys.keys.iter().map(|k| (k.index, k.method, k.secret())).collect();
+    assert_eq!(
+        all,
+        [(1, AuthMethod::Md5, &b"one"[..]), (2, AuthMethod::Sha1, b"two#part"), (15, AuthMethod::Crc, b"")]
+    );
     assert_eq!(keys.active_key().unwrap().index, 2);
     assert!(!format!("{keys:?}").contains("two"));
 }
@@ -68,11 +71,11 @@ fn faults_and_their_places() {
         (format!("auth 1 #@ accept 1\n1 sha1 {s}\n"), &["error extension-not-alone authkeys:1:1"]),
         (format!("auth 1\n1 sha1 {s}\n2 md5 {s}\n"), &["warning same-secret authkeys:3:1"]),
     ] {
-        is_said_without(s, &text, expected);
+        assert_reported_without_secret(s, &text, expected);
     }
 }
 
-fn is_said_without(secret: &str, text: &str, expected: &[&str]) {
+fn assert_reported_without_secret(secret: &str, text: &str, expected: &[&str]) {
     assert_eq!(said(text), expected, "{text}");
     let reading = read(&with_authkeys(text), &nico());
     let shown: String = reading.diagnostics.iter().map(full).collect();
@@ -99,18 +102,18 @@ fn faults_around_a_sealed_key() {
         ("#@ next 2\n".into(), &["error next-no-such-key authkeys:3:1"]),
         (format!("#@ next {SEALED}\n"), &["error bad-next authkeys:3:1"]),
     ] {
-        is_said_without(cut, &format!("{start}{more}"), expected);
+        assert_reported_without_secret(cut, &format!("{start}{more}"), expected);
     }
 }
 
-fn rotation(text: &[u8]) -> Rotation {
+fn rotation(text: &[u8]) -> KeyRotation {
     let mut file = with_authkeys("").authkeys.unwrap();
     file.text = text.to_vec().into();
-    Rotation::of(&file, 0).unwrap()
+    KeyRotation::of(&file, 0).unwrap()
 }
 
 #[test]
-fn missing_blanks_and_line_ends_are_mended() {
+fn missing_spaces_and_line_breaks_are_fixed() {
     for text in [format!("auth1\n1sha1{SECRET}\n"), format!("auth 1 1 sha1{SECRET}")] {
         let fixed = fix(&with_authkeys(&text), &nico());
         let keys = read(&fixed.sources, &nico()).authkeys.unwrap();
@@ -119,7 +122,7 @@ fn missing_blanks_and_line_ends_are_mended() {
 }
 
 #[test]
-fn secrets_that_can_be_guessed_are_told() {
+fn guessable_secrets_get_a_warning() {
     for (secret, weak) in [
         ("hunter2", true),
         ("put-the-forty-characters-here", true),
@@ -141,16 +144,16 @@ fn secrets_that_can_be_guessed_are_told() {
 }
 
 #[test]
-fn no_change_from_any_key_to_any_has_a_step_at_which_a_node_is_deaf() {
-    let methods = [Method::Crc, Method::Sha1, Method::Sealed];
+fn nodes_one_rotation_step_apart_accept_each_other() {
+    let methods = [AuthMethod::Crc, AuthMethod::Sha1, AuthMethod::Sealed];
     for (from, to) in methods.into_iter().flat_map(|from| methods.map(|to| (from, to))) {
-        let old = Key::drawn(15, from, &[0x12; 32]).line();
+        let old = AuthKey::from_random(15, from, &[0x12; 32]).line();
         let before = rotation(&[&b"# ours\r\n auth 15 # signs\n"[..], &old, b"# the end"].concat());
-        let new = Key::drawn(before.free_number().unwrap(), to, &[0x34; 32]);
-        assert_eq!(Rotation::handed(&new.line()).as_ref(), Ok(&new));
+        let new = AuthKey::from_random(before.free_number().unwrap(), to, &[0x34; 32]);
+        assert_eq!(KeyRotation::parse_key_line(&new.line()).as_ref(), Ok(&new));
         let accepts = rotation(&before.accepting(&new).unwrap());
         let signs = rotation(&accepts.signing(&new));
-        let last = signs.alone(&new);
+        let last = signs.without_old_keys(&new);
         assert_eq!(*last, [&b"# ours\nauth 1 # signs\n# the end\n"[..], &new.line()].concat());
         assert_eq!([accepts.next(), signs.next()], [Some(&new); 2]);
         for pair in [before, accepts, signs, rotation(&last)].map(|step| step.keys().protection().unwrap()).windows(2) {
@@ -162,13 +165,13 @@ fn no_change_from_any_key_to_any_has_a_step_at_which_a_node_is_deaf() {
 }
 
 #[test]
-fn a_handed_line_is_read_as_it_was_meant_and_replaces_no_key_in_use() {
-    let key = Rotation::handed(format!("2 sealed {SEALED}").as_bytes()).unwrap();
+fn pasted_key_line_is_parsed_and_never_replaces_a_key_in_use() {
+    let key = KeyRotation::parse_key_line(format!("2 sealed {SEALED}").as_bytes()).unwrap();
     for line in [format!("  2\tsealed {}\r\n", SEALED.to_uppercase()), format!("\u{feff}2 sealed {SEALED} \n")] {
-        assert_eq!(Rotation::handed(line.as_bytes()).as_ref(), Ok(&key), "{line:?}");
+        assert_eq!(KeyRotation::parse_key_line(line.as_bytes()).as_ref(), Ok(&key), "{line:?}");
     }
     for line in ["", "\n", SEALED, "2 sealed", "auth 2"] {
-        assert!(!Rotation::handed(line.as_bytes()).unwrap_err().to_string().contains(SEALED));
+        assert!(!KeyRotation::parse_key_line(line.as_bytes()).unwrap_err().to_string().contains(SEALED));
     }
     assert!(rotation(b"auth 2\n2 crc\n").accepting(&key).unwrap_err().to_string().contains("a different key 2"));
     let mistyped = rotation(b"auth 1\n1 crc\n2 sha1 typo\n#@ next 2\n").accepting(&key).unwrap();
@@ -176,7 +179,7 @@ fn a_handed_line_is_read_as_it_was_meant_and_replaces_no_key_in_use() {
 }
 
 #[test]
-fn what_is_open_is_said_in_one_line() {
+fn key_summary_warns_when_crc_is_accepted() {
     let s = SECRET;
     for (text, described, open) in [
         (format!("auth 1\n1 sha1 {s}\n"), "heartbeats are signed with sha1 (key 1)", None),
@@ -194,8 +197,8 @@ fn what_is_open_is_said_in_one_line() {
     ] {
         let protection = read(&with_authkeys(&text), &nico()).authkeys.unwrap().protection().unwrap();
         assert_eq!(protection.describe(), described);
-        assert_eq!(protection.open().is_some(), open.is_some(), "{text}");
-        assert!(protection.open().unwrap_or_default().contains(open.unwrap_or_default()), "{text}");
+        assert_eq!(protection.crc_warning().is_some(), open.is_some(), "{text}");
+        assert!(protection.crc_warning().unwrap_or_default().contains(open.unwrap_or_default()), "{text}");
     }
 }
 
@@ -222,7 +225,7 @@ fn modes_and_owners() {
 }
 
 #[test]
-fn a_directory_that_others_may_change_is_told() {
+fn writable_directory_gets_a_warning() {
     for (mode, uid, expected) in [
         (0o755, 0, &[][..]),
         (0o775, 0, &["directory-writable"]),
@@ -240,7 +243,7 @@ fn a_directory_that_others_may_change_is_told() {
 }
 
 #[test]
-fn a_file_in_the_other_directory_that_nobody_reads_is_told() {
+fn ignored_file_in_the_other_directory_gets_a_warning() {
     let mut machine = nico();
     machine.unread = vec!["/etc/heartbeat/haresources".into()];
     let reading = read(&with_authkeys(crate::common::GOOD_AUTHKEYS), &machine);

@@ -1,14 +1,14 @@
 //! Tests that the number and size of diagnostics stay bounded for long files full of errors.
 
 use crate::common::{nico, with_ha_cf, with_haresources};
-use systole_config::{FILE_MAX, Severity, Sources, fix, read};
+use systole_config::{ConfigSources, FILE_MAX, Severity, fix, read};
 
 /// Repeats the pattern to a quarter of the maximum file size.
 fn full_of(pattern: &str) -> String {
     pattern.repeat(FILE_MAX / 4 / pattern.len())
 }
 
-fn bounded(files: &Sources) {
+fn bounded(files: &ConfigSources) {
     let reading = read(files, &nico());
     let found = reading.diagnostics;
     assert!(found.iter().any(|d| d.severity == Severity::Error));
@@ -32,7 +32,7 @@ fn one_line_without_end() {
 }
 
 #[test]
-fn more_faults_than_mending_has_rounds_for_are_left_alone() {
+fn file_is_unchanged_when_fixing_needs_too_many_rounds() {
     let files = with_ha_cf(&"a\n".repeat(15_000));
     let fixed = fix(&files, &nico());
     assert!(fixed.files.is_empty() && fixed.assumptions.is_empty() && fixed.sources == files);
@@ -50,7 +50,7 @@ fn more_groups_than_a_beat_can_name_are_refused() {
 }
 
 #[test]
-fn mending_makes_no_line_of_the_rest_of_a_remark() {
+fn fixing_never_turns_part_of_a_comment_into_a_line() {
     let once = fix(&with_haresources("# a\rremark\nnico.test.local 192.168.1.236\nopenldap::5"), &nico());
     assert!(fix(&once.sources, &nico()).files.is_empty(), "{once:?}");
 }

@@ -1,17 +1,17 @@
 //! Tests for recognising replicas and classifying a group's storage.
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
-use systole_config::{Reading, ResourceKind, read};
-use systole_core::level::Storage;
+use systole_config::{ParseResult, ResourceKind, read};
+use systole_core::level::StorageKind;
 
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";
 
-fn reading(more: &str, line: &str) -> Reading {
+fn reading(more: &str, line: &str) -> ParseResult {
     let mut around = with_systemd(nico());
     let shipped = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
     around.catalogue.shipped = ["drbd", "drbddisk", "postgresql-replica"].map(shipped).into();
-    around.catalogue.copies = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
+    around.catalogue.replica_scripts = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
     around.catalogue.reporting = [shipped("postgresql-replica").1].into();
     around.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
     let (ha_cf, haresources) = (format!("{GOOD_HA_CF}{more}"), format!("dracofeu {line}\n"));
@@ -20,14 +20,14 @@ fn reading(more: &str, line: &str) -> Reading {
 
 /// Returns the `risk` flag of the first group's replica, and the diagnostics for haresources.
 fn verdict(more: &str, line: &str) -> (Option<bool>, Vec<String>) {
-    let Reading { configuration, diagnostics, .. } = reading(more, line);
+    let ParseResult { configuration, diagnostics, .. } = reading(more, line);
     let said = diagnostics.iter().map(brief).filter(|said| said.contains(" haresources"));
-    let risk = configuration.and_then(|configuration| configuration.core.groups[0].copy).map(|copy| copy.risk);
+    let risk = configuration.and_then(|configuration| configuration.core.groups[0].replica).map(|copy| copy.risk);
     (risk, said.map(|said| said.split(" haresources").take(1).collect()).collect())
 }
 
 #[test]
-fn a_copy_is_known_by_its_script_and_says_what_guards_it() {
+fn replicas_are_recognised_by_script_and_validated() {
     let table: [(&str, &str, Option<bool>, &[&str]); 11] = [
         (WITNESS, "postgresql-replica 192.168.1.237", Some(false), &[]),
         (WITNESS, "drbd::r0 drbd::r1 192.168.1.237", Some(false), &[]),
@@ -53,31 +53,31 @@ fn a_database_gets_a_warning_unless_its_data_are_protected() {
     const FENCES: &str = "#@ fence dracofeu fence_x ip=a\n#@ fence nico.test.local fence_x ip=b\n";
     let (lost, unfenced) = (Some("warning database-not-replicated"), Some("warning database-not-fenced"));
     for (more, line, storage, warning) in [
-        ("", "192.168.1.237 postfix", Storage::None, None),
-        ("", "192.168.1.237 mariadb", Storage::Local, lost),
-        (FENCES, "192.168.1.237 mariadb", Storage::Local, lost),
-        (WITNESS, "postgresql-replica mariadb", Storage::Local, lost),
-        ("", "Filesystem::/srv/a::/a::none::bind mariadb", Storage::Local, lost),
-        ("", "mariadb\n#@ nodes=dracofeu", Storage::Local, None),
-        ("", "192.168.1.237 mariadb\n#@ mariadb: warm=yes", Storage::None, None),
-        ("", "192.168.1.237 mariadb\n#@ follow=http://127.0.0.1:8008/primary", Storage::None, None),
-        (WITNESS, "Filesystem::/dev/sdb::/a::ext4 mariadb", Storage::SharedDisk, unfenced),
-        (FENCES, "Filesystem::/dev/sdb::/a::ext4 mariadb", Storage::SharedDisk, None),
-        ("", "Filesystem::/dev/sdb::/a::ext4 postfix", Storage::SharedDisk, None),
-        (WITNESS, "drbd::r0 Filesystem::/dev/drbd0::/a::ext4 mariadb", Storage::Replica, None),
-        (WITNESS, "postgresql-replica", Storage::Replica, None),
-        (WITNESS, "postgresql-replica Filesystem::/dev/sdb::/a::ext4", Storage::SharedDisk, None),
-        (FENCES, "Filesystem::tmpfs::/a::tmpfs mariadb", Storage::Local, lost),
+        ("", "192.168.1.237 postfix", StorageKind::None, None),
+        ("", "192.168.1.237 mariadb", StorageKind::Local, lost),
+        (FENCES, "192.168.1.237 mariadb", StorageKind::Local, lost),
+        (WITNESS, "postgresql-replica mariadb", StorageKind::Local, lost),
+        ("", "Filesystem::/srv/a::/a::none::bind mariadb", StorageKind::Local, lost),
+        ("", "mariadb\n#@ nodes=dracofeu", StorageKind::Local, None),
+        ("", "192.168.1.237 mariadb\n#@ mariadb: warm=yes", StorageKind::None, None),
+        ("", "192.168.1.237 mariadb\n#@ follow=http://127.0.0.1:8008/primary", StorageKind::None, None),
+        (WITNESS, "Filesystem::/dev/sdb::/a::ext4 mariadb", StorageKind::SharedDisk, unfenced),
+        (FENCES, "Filesystem::/dev/sdb::/a::ext4 mariadb", StorageKind::SharedDisk, None),
+        ("", "Filesystem::/dev/sdb::/a::ext4 postfix", StorageKind::SharedDisk, None),
+        (WITNESS, "drbd::r0 Filesystem::/dev/drbd0::/a::ext4 mariadb", StorageKind::Replica, None),
+        (WITNESS, "postgresql-replica", StorageKind::Replica, None),
+        (WITNESS, "postgresql-replica Filesystem::/dev/sdb::/a::ext4", StorageKind::SharedDisk, None),
+        (FENCES, "Filesystem::tmpfs::/a::tmpfs mariadb", StorageKind::Local, lost),
         (
             FENCES,
             "Filesystem::/dev/sdb::/a::ext4 mariadb\n#@ mariadb: stop-fail=ignore",
-            Storage::UnsafeSharedDisk,
+            StorageKind::UnsafeSharedDisk,
             None,
         ),
-        ("#@ stop-fail ignore\n", "Filesystem::/dev/sdb::/a::ext4 postfix", Storage::UnsafeSharedDisk, None),
-        ("", "drbd::r0 mariadb", Storage::Replica, Some("warning no-arbiter")),
-        (FENCES, "drbddisk::r0 mariadb", Storage::UnmanagedReplica, Some("warning goes-on-alone")),
-        (DOPD, "drbddisk::r0 mariadb", Storage::UnsafeReplica, Some("warning goes-on-alone")),
+        ("#@ stop-fail ignore\n", "Filesystem::/dev/sdb::/a::ext4 postfix", StorageKind::UnsafeSharedDisk, None),
+        ("", "drbd::r0 mariadb", StorageKind::Replica, Some("warning no-arbiter")),
+        (FENCES, "drbddisk::r0 mariadb", StorageKind::UnmanagedReplica, Some("warning goes-on-alone")),
+        (DOPD, "drbddisk::r0 mariadb", StorageKind::UnsafeReplica, Some("warning goes-on-alone")),
     ] {
         let found = reading(more, line).configuration.map(|configuration| configuration.safeguards().groups[0].storage);
         let expected = (Some(storage), warning.map(str::to_owned).into_iter().collect());
@@ -93,8 +93,8 @@ fn drbd_without_a_resource_stays_its_unit() {
 }
 
 #[test]
-fn its_line_outlasts_a_new_first_word() {
-    let id = |line| reading(WITNESS, line).configuration.unwrap().core.groups[0].copy.unwrap().id;
+fn replica_id_survives_a_change_of_the_first_resource() {
+    let id = |line| reading(WITNESS, line).configuration.unwrap().core.groups[0].replica.unwrap().id;
     assert_eq!(id("192.168.1.237 drbd::r0"), id("192.168.1.238 drbd::r0"));
 }
 
@@ -108,6 +108,6 @@ fn only_data_under_a_witnessed_grant_fail_over_before_deadtime() {
         (WITNESS, "postgresql-replica drbd::r0", true),
         (WITNESS, "drbd::r0", true),
     ] {
-        assert_eq!(reading(more, line).configuration.unwrap().core.groups[0].once, waits, "{more}{line}");
+        assert_eq!(reading(more, line).configuration.unwrap().core.groups[0].has_data, waits, "{more}{line}");
     }
 }

@@ -4,8 +4,8 @@ mod meant;
 mod profile;
 
 use crate::common::{GOOD_HA_CF, brief, machine, nico, with_ha_cf};
-use systole_config::directives::{DIRECTIVES, Effect};
-use systole_config::{Configuration, Medium, PingNode, Severity, duration, read};
+use systole_config::directives::{DIRECTIVES, DirectiveSupport};
+use systole_config::{Configuration, LinkConfig, PingNode, Severity, duration, read};
 use systole_core::{Failback, NodeName};
 
 /// The digest of `GOOD_HA_CF` and `GOOD_HARESOURCES`, as computed by versions without ping node support.
@@ -33,9 +33,9 @@ fn every_example_of_the_table_is_read_as_the_table_says() {
         let reading = read(&with_ha_cf(&format!("{}{rest}\n{without}", directive.example)), &nico());
         let codes: Vec<&str> = reading.diagnostics.iter().map(|d| d.code).filter(|c| *c != "own-address").collect();
         let expected: &[&str] = match directive.effect {
-            Effect::Needless(_) => &["no-effect"],
-            Effect::Missing(_) => &["not-supported"],
-            Effect::Works(_) | Effect::Refused(_) => &[],
+            DirectiveSupport::Needless(_) => &["no-effect"],
+            DirectiveSupport::Missing(_) => &["not-supported"],
+            DirectiveSupport::Works(_) | DirectiveSupport::Refused(_) => &[],
         };
         // Except for `node alpha beta`, every example must be valid on any host.
         assert_eq!(codes, expected, "{}", directive.example);
@@ -185,7 +185,7 @@ fn faults_and_their_places() {
 }
 
 #[test]
-fn values_that_only_replace_are_told_twice_given() {
+fn invalid_values_are_reported_even_if_overridden() {
     for (lines, code) in [
         ("keepalive 10x", "error bad-time ha.cf:1:11"),
         ("deadtime 0,5", "warning several-values ha.cf:1:10"),
@@ -281,10 +281,10 @@ fn a_good_file_means_what_it_says() {
         ["500ms", "1500ms", "3", "12"]
     );
     assert_eq!(c.core.failback, Failback::Off);
-    assert_eq!(c.media[0], Medium::Bcast { device: "eth0".into(), port: 695 });
-    assert_eq!(c.media[1], Medium::Serial { tty: "/dev/ttyS0".into(), baud: 9600 });
-    assert_eq!(c.media.len(), 6);
-    let links: Vec<_> = c.media.iter().map(Medium::link).collect();
+    assert_eq!(c.links[0], LinkConfig::Bcast { device: "eth0".into(), port: 695 });
+    assert_eq!(c.links[1], LinkConfig::Serial { tty: "/dev/ttyS0".into(), baud: 9600 });
+    assert_eq!(c.links.len(), 6);
+    let links: Vec<_> = c.links.iter().map(LinkConfig::link).collect();
     assert_eq!(c.core.links, links);
     assert_eq!((c.logging.facility, c.logging.debug), (None, 3));
     assert_eq!((c.realtime.enabled, c.realtime.priority), (false, Some(7)));
@@ -325,7 +325,7 @@ fn times_that_do_not_fit_are_shown_at_their_lines() {
 }
 
 #[test]
-fn what_must_be_there() {
+fn missing_directives_are_reported() {
     for (text, code) in [
         ("node nico dracofeu\n", "no-medium"),
         ("bcast eth0\n", "no-nodes"),
@@ -374,7 +374,7 @@ fn links_on_which_no_beat_can_pass_are_known() {
     let idle = |media: &str| {
         let text = format!("{media}\nauto_failback on\nnode nico dracofeu\n");
         let around = nico();
-        around.idle_links(&configuration(&text).media).iter().map(|link| link.0.to_string()).collect::<Vec<_>>()
+        around.unusable_links(&configuration(&text).links).iter().map(|link| link.0.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(idle("bcast eth0\nucast eth1 192.168.1.2\nserial /dev/ttyS0"), ["eth1"]);
     assert_eq!(idle("bcast eth0\nbcast eth1\nucast eth1 192.168.1.2"), [""; 0], "the broadcast on it works");

@@ -1,13 +1,13 @@
 //! Tests for parsing and validating fence lines, and for hiding their secrets.
 
 use crate::common::{GOOD_HA_CF, full, nico, with_ha_cf};
-use systole_config::fence::{Trust, Value, Way};
-use systole_config::{Configuration, Reading, Sources, Surroundings, common_lines, fix, paths_of_fences, read};
+use systole_config::fence::{FenceMethod, SecretValue, TlsTrust};
+use systole_config::{ConfigSources, Configuration, HostFacts, ParseResult, common_lines, fix, paths_of_fences, read};
 
 const PLUG: &str = "http off=http://plug/off is=http://plug/is expect=OFF";
 
 /// Puts the lines in an ha.cf that only root can read.
-fn files(lines: &str) -> Sources {
+fn files(lines: &str) -> ConfigSources {
     let mut sources = with_ha_cf(&format!("{lines}\n{GOOD_HA_CF}"));
     sources.ha_cf.as_mut().unwrap().mode = 0o600;
     sources
@@ -23,7 +23,7 @@ fn configuration(lines: &str) -> Configuration {
     reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
 }
 
-fn said(reading: &Reading) -> String {
+fn said(reading: &ParseResult) -> String {
     reading.diagnostics.iter().map(full).collect()
 }
 
@@ -34,11 +34,11 @@ fn the_options_of_http_are_read_with_quotes_files_and_any_case() {
                 deadline=5s # the rack";
     let fence = configuration(line).fences.remove(0);
     assert_eq!(format!("{} {} {:?}", fence.node, fence.device, fence.device.deadline), "dracofeu https://pve:8006 5s");
-    let Way::Http(http) = fence.device.way else { panic!("no http") };
+    let FenceMethod::Http(http) = fence.device.method else { panic!("no http") };
     assert_eq!((http.expect.as_str(), http.method.as_deref()), ("\"status\":\"stopped\"", Some("POST")));
-    assert_eq!(http.headers, [Value::Text("X-One: a b".into()), Value::File("/etc/token".into())]);
-    assert_eq!(http.on.unwrap().body, Some(Value::Text("{\"a\": 1}".into())));
-    assert_eq!((http.is, http.trust), (Value::File("/etc/is".into()), Trust::Authority("/etc/ca".into())));
+    assert_eq!(http.headers, [SecretValue::Text("X-One: a b".into()), SecretValue::File("/etc/token".into())]);
+    assert_eq!(http.on.unwrap().body, Some(SecretValue::Text("{\"a\": 1}".into())));
+    assert_eq!((http.is, http.trust), (SecretValue::File("/etc/is".into()), TlsTrust::Authority("/etc/ca".into())));
 }
 
 #[test]
@@ -73,7 +73,8 @@ fn each_line_is_for_the_nodes_that_it_can_switch_off() {
         let all: Vec<String> = all.iter().map(|one| format!("{} {}", &one.node.as_str()[..1], one.device)).collect();
         assert_eq!(all.join(", "), expected, "{lines}");
     }
-    let Way::Stonith { parameters, .. } = configuration("stonith_host * ssh  a,b c # x").fences.remove(0).device.way
+    let FenceMethod::Stonith { parameters, .. } =
+        configuration("stonith_host * ssh  a,b c # x").fences.remove(0).device.method
     else {
         panic!("no stonith")
     };
@@ -136,7 +137,7 @@ fn a_configuration_shows_no_secret() {
 }
 
 #[test]
-fn what_would_fail_in_the_night_is_a_warning() {
+fn unusable_or_insecure_devices_get_a_warning() {
     let there = [("/usr/bin/curl", 0o755), ("/usr/sbin/fence_ipmilan", 0o755), ("/open", 0o640), ("/closed", 0o600)];
     for (lines, mode, expected) in [
         (both(&format!("{PLUG} token=@/closed")), 0o644, ""),
@@ -162,7 +163,7 @@ fn what_would_fail_in_the_night_is_a_warning() {
         sources.ha_cf.as_mut().unwrap().mode = mode;
         let mode_of = |path: &std::path::Path| there.iter().find(|(name, _)| path == *name).map(|(_, mode)| *mode);
         let modes = paths_of_fences(&sources).into_iter().map(|path| (path.clone(), mode_of(&path))).collect();
-        let reading = read(&sources, &Surroundings { modes, ..nico() });
+        let reading = read(&sources, &HostFacts { modes, ..nico() });
         let all = said(&reading);
         assert!(reading.configuration.is_some() && !all.contains("hunter2"), "{lines}\n{all}");
         assert!(all.contains(expected) && all.is_empty() == expected.is_empty(), "{lines}\n{all}");

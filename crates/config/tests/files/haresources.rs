@@ -65,11 +65,11 @@ fn a_line_becomes_a_group() {
 }
 
 #[test]
-fn a_group_is_called_by_what_only_its_line_has() {
+fn group_is_found_by_its_unique_resources() {
     let text = "dracofeu IPaddr2::192.168.1.5/24/eth0 postfix Filesystem::/dev/a::/a::ext4\n#@ name=apache2\n\
                 dracofeu 192.168.1.6 apache2 Filesystem::/dev/b::/b::ext4\n";
     let groups = read(&with_haresources(text), &nico()).configuration.unwrap().groups;
-    let called = systole_config::called(&groups);
+    let called = systole_config::group_aliases(&groups);
     let (first, second) = ("IPaddr2::192.168.1.5/24/eth0", "192.168.1.6");
     // A group name takes precedence over a service of another group.
     for (word, key) in [("192.168.1.5", first), ("postfix", first), ("apache2", first), ("192.168.1.6", second)] {
@@ -80,7 +80,7 @@ fn a_group_is_called_by_what_only_its_line_has() {
 
 /// With different home nodes, both nodes run the resource. That is not an error if each can have its own instance.
 #[test]
-fn what_may_run_on_both_machines_stands_in_two_lines() {
+fn shareable_resources_may_be_in_two_groups() {
     let mut around = with_systemd(nico());
     around.catalogue.units.extend(["mariadb.service", "postgresql.service", "redis.service"].map(str::to_owned));
     around.catalogue.lsb.insert("slapd".into(), "/etc/init.d/slapd".into());
@@ -253,7 +253,7 @@ fn faults_and_their_places() {
 }
 
 #[test]
-fn what_people_read() {
+fn diagnostics_match_the_snapshot() {
     let text = "darcofeu psotfix IPaddr2:192.168.1.5 IPaddr2::192.168.1.6/33\n192.168.1.300 \\\n zzz\n#@ after=web\nnico.test.local 10.0.0.1\n";
     let all: Vec<String> = read(&with_haresources(text), &nico()).diagnostics.iter().map(full).collect();
     assert_data_eq!(all.join("\n"), file!["../snapshots/haresources.txt"].raw());
@@ -269,7 +269,7 @@ fn a_comment_between_two_halves_stays() {
 }
 
 #[test]
-fn a_service_that_starts_at_boot_is_told_with_what_stops_that() {
+fn enabled_service_warning_shows_the_disable_command() {
     for (systemd, command) in [(true, "systemctl disable --now postfix"), (false, "update-rc.d postfix disable")] {
         let mut around = if systemd { with_systemd(nico()) } else { nico() };
         around.enabled_units = vec!["postfix".into()];
@@ -282,10 +282,10 @@ fn a_service_that_starts_at_boot_is_told_with_what_stops_that() {
 }
 
 #[test]
-fn what_is_said_of_a_service_reaches_it() {
+fn service_options_are_applied() {
     use std::time::Duration;
-    use systole_config::watching::{Check, Expect, Monitor, StopFail};
-    use systole_core::Retries;
+    use systole_config::watching::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
+    use systole_core::RetryLimit;
     let text = "dracofeu 192.168.1.5 postfix\n#@ name=mail retries=2/5m\n\
                 #@ postfix: monitor=15s timeout=10s check=http://192.168.1.5:8025/health expect=200\n\
                 #@ postfix: stop=90s stop-fail=ignore\nnico.test.local 192.168.1.6\n";
@@ -296,14 +296,14 @@ fn what_is_said_of_a_service_reaches_it() {
     let c = reading.configuration.unwrap();
     let second = Duration::from_secs(1);
     let postfix = &c.groups[0].resources[1].watching;
-    assert_eq!(postfix.monitor, Some(Monitor::Every(15 * second)));
+    assert_eq!(postfix.monitor, Some(MonitorInterval::Every(15 * second)));
     assert_eq!((postfix.timeout, postfix.stop, postfix.start), (Some(10 * second), Some(90 * second), None));
     assert_eq!(postfix.stop_fail, Some(StopFail::Ignore));
-    assert_eq!(postfix.expect, Some(Expect::Status(200)));
-    assert!(matches!(&postfix.check, Some(Check::Http(url)) if url.to_string() == "192.168.1.5:8025/health"));
-    assert_eq!(c.core.groups[0].retries, Retries { count: 2, within: 300 * second });
-    assert_eq!(c.core.groups[1].retries, Retries { count: 5, within: 3600 * second });
-    assert_eq!(c.watching.monitor, Some(Monitor::Every(20 * second)));
+    assert_eq!(postfix.expect, Some(ExpectedResponse::Status(200)));
+    assert!(matches!(&postfix.check, Some(CheckSpec::Http(url)) if url.to_string() == "192.168.1.5:8025/health"));
+    assert_eq!(c.core.groups[0].retries, RetryLimit { count: 2, within: 300 * second });
+    assert_eq!(c.core.groups[1].retries, RetryLimit { count: 5, within: 3600 * second });
+    assert_eq!(c.watching.monitor, Some(MonitorInterval::Every(20 * second)));
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn a_warm_group_is_one_with_a_warm_service() {
 }
 
 #[test]
-fn a_group_that_follows_a_leader_is_one_for_both_nodes() {
+fn follow_is_part_of_the_digest() {
     let of = |words: &str| {
         let reading = read(&with_haresources(&format!("dracofeu 192.168.1.5\n{words}")), &nico());
         assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
@@ -346,7 +346,7 @@ fn a_group_that_follows_a_leader_is_one_for_both_nodes() {
 }
 
 #[test]
-fn a_script_that_cannot_say_whether_it_runs_is_told_unless_something_else_is_asked() {
+fn script_without_status_gets_a_note_unless_it_has_a_check() {
     assert_eq!(said("dracofeu 192.168.1.5 floatip\n"), ["note script-without-status haresources:1:22"]);
     assert_eq!(said("dracofeu 192.168.1.5 floatip\n#@ floatip: check=proc=floatd\n"), [""; 0]);
 }

@@ -6,7 +6,7 @@ use crate::common::{
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::collections::BTreeSet;
-use systole_config::{Fixed, Severity, Sources, Surroundings, fix, read};
+use systole_config::{ConfigSources, FixResult, HostFacts, Severity, fix, read};
 
 const HARESOURCES: &str = "# the web site\nnico.test.local IPaddr2::192.168.1.236/24/eth0:0 apache2 MailTo::root\n\
                            dracofeu 192.168.1.5 Filesystem::/dev/sdb1::/srv::ext4 \\\n  postfix # mail\n";
@@ -29,13 +29,13 @@ fn damaged(good: &'static str) -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-fn texts(files: &Sources) -> [String; 3] {
+fn texts(files: &ConfigSources) -> [String; 3] {
     [&files.ha_cf, &files.haresources, &files.authkeys]
         .map(|file| String::from_utf8_lossy(&file.as_ref().unwrap().text).into_owned())
 }
 
 /// Returns the words that appear neither in the fixed files nor in the reported assumptions.
-fn lost(files: &Sources, fixed: &Fixed) -> Vec<String> {
+fn lost(files: &ConfigSources, fixed: &FixResult) -> Vec<String> {
     let told = fixed.assumptions.join("\n");
     let pairs = texts(&files.plain()).into_iter().zip(texts(&fixed.sources));
     let gone = |(before, after): (String, String)| {
@@ -51,7 +51,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_word_is_lost_and_twice_is_once(
+    fn fixing_loses_no_word_and_is_idempotent(
         ha_cf in damaged(GOOD_HA_CF), haresources in damaged(HARESOURCES), authkeys in damaged(GOOD_AUTHKEYS),
     ) {
         let files = sources(&ha_cf, &haresources, &authkeys);
@@ -73,7 +73,7 @@ proptest! {
         around.catalogue.lsb.insert("mysql".into(), "/etc/init.d/mysql".into());
         let files = sources(ha_cf.as_bytes(), lines.as_bytes(), GOOD_AUTHKEYS.as_bytes());
         let fixed = fix(&files, &around);
-        let words = |files: &Sources| {
+        let words = |files: &ConfigSources| {
             let text = texts(files)[1].replace('#', " ");
             text.split_whitespace().map(str::to_owned).collect::<BTreeSet<String>>()
         };
@@ -82,7 +82,7 @@ proptest! {
 }
 
 /// Returns haresources after `--fix`, and the diagnostics from before it.
-fn fix_haresources(text: &str, around: &Surroundings) -> (String, String) {
+fn fix_haresources(text: &str, around: &HostFacts) -> (String, String) {
     let files = with_haresources(text);
     let said = read(&files, around).diagnostics.iter().map(full).collect();
     (texts(&fix(&files, around).sources)[1].clone(), said)
@@ -131,7 +131,7 @@ fn names_that_differ_in_a_number_are_two() {
 }
 
 #[test]
-fn remarks_of_other_files_stay_remarks() {
+fn foreign_comment_syntax_is_commented_out() {
     for (text, after) in [
         ("// a remark\ndracofeu postfix\n", "#// a remark\ndracofeu postfix\n"),
         ("; dracofeu postfix\n", "#; dracofeu postfix\n"),
@@ -193,7 +193,7 @@ fn every_service_that_starts_at_boot_is_named_by_whatever_name() {
 }
 
 #[test]
-fn a_key_with_the_words_of_the_program_that_made_it_is_told() {
+fn hash_tool_prefix_in_a_key_gets_a_warning() {
     let key = "0123456789abcdef0123456789abcdef01234567";
     let said = |line: &str| {
         let reading = read(&with_authkeys(&format!("auth 1\n1 sha1 {line}\n")), &nico());
@@ -221,7 +221,7 @@ fn beats_are_sent_only_where_another_machine_can_be() {
     let with = |others: [bool; 3]| {
         let mut around = nico();
         around.interfaces[0].has_broadcast = true;
-        around.interfaces.iter_mut().zip(others).for_each(|(interface, others)| interface.has_others = others);
+        around.interfaces.iter_mut().zip(others).for_each(|(interface, others)| interface.reaches_other_hosts = others);
         texts(&fix(&files, &around).sources)[0].clone()
     };
     assert!(with([false, true, true]).ends_with("\nbcast eth0\n"));

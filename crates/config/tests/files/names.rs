@@ -1,6 +1,6 @@
 //! Tests for group names and display labels.
 use crate::common::{brief, nico, with_haresources};
-use systole_config::{Configuration, called, labels, read};
+use systole_config::{Configuration, group_aliases, labels, read};
 
 #[test]
 fn a_name_is_read_as_it_was_meant_or_refused_with_the_cause() {
@@ -32,5 +32,5 @@ fn each_label_means_its_own_group_even_where_names_differ_by_case_alone() {
     let Configuration { groups, core, .. } = read.configuration.unwrap();
     assert!(core.groups.iter().all(|group| group.label() == labels(&groups)[&group.key]));
     assert_eq!(labels(&groups).into_values().collect::<Vec<_>>(), ["shop", "Shop", "192.168.1.7"]);
-    assert!(labels(&groups).iter().all(|(key, label)| called(&groups)[label] == *key));
+    assert!(labels(&groups).iter().all(|(key, label)| group_aliases(&groups)[label] == *key));
 }

@@ -5,12 +5,12 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use systole_config::FileKind::{self, Authkeys, HaCf, Haresources};
-use systole_config::fence::Way;
-use systole_config::watching::Expect;
-use systole_config::{Reading, Receiver, Severity, read};
+use systole_config::fence::FenceMethod;
+use systole_config::watching::ExpectedResponse;
+use systole_config::{NotifyTarget, ParseResult, Severity, read};
 
 /// Parses a valid configuration with one extra line.
-pub fn with(file: FileKind, line: &str) -> Reading {
+pub fn with(file: FileKind, line: &str) -> ParseResult {
     let text = |kind, good: &str| if kind == file { format!("{good}{line}\n") } else { good.to_owned() }.into_bytes();
     let keys = text(Authkeys, &format!("{GOOD_AUTHKEYS}2 sha1 another-long-secret-word\n"));
     read(&sources(&text(HaCf, GOOD_HA_CF), &text(Haresources, GOOD_HARESOURCES), &keys), &nico())
@@ -18,7 +18,7 @@ pub fn with(file: FileKind, line: &str) -> Reading {
 
 /// Asserts that the configuration is valid, and returns whether it has this warning.
 #[track_caller]
-pub fn warns(reading: &Reading, code: &str) -> bool {
+pub fn warns(reading: &ParseResult, code: &str) -> bool {
     assert!(reading.configuration.is_some(), "{:#?}", reading.diagnostics);
     reading.diagnostics.iter().any(|found| found.code == code && found.severity == Severity::Warning)
 }
@@ -43,7 +43,7 @@ const QUOTES: &[(&str, &str)] = &[("", ""), ("\"", "\""), ("'", "'"), ("â€œ", "â
 fn password(written: &str) -> String {
     let reading = with(HaCf, &format!("#@ fence dracofeu fence_ipmilan password={written} ip=bmc # the BMC"));
     let configuration = reading.configuration.unwrap_or_else(|| panic!("{written}: {:?}", reading.diagnostics));
-    let Way::Agent { options, .. } = &configuration.fences[0].device.way else { panic!("no agent") };
+    let FenceMethod::Agent { options, .. } = &configuration.fences[0].device.method else { panic!("no agent") };
     assert_eq!(options.len(), 2);
     options[0].1.text().unwrap().to_owned()
 }
@@ -128,8 +128,8 @@ fn a_comma_separates_receivers_unless_it_belongs_to_a_url() {
         let read = with(HaCf, &format!("#@ notify {written}"));
         assert_eq!(warns(&read, "bad-value"), warning, "{written}");
         let text = |receiver| match receiver {
-            Receiver::Mail(address) => address,
-            Receiver::Hook(hook) => hook.url(),
+            NotifyTarget::Mail(address) => address,
+            NotifyTarget::Hook(hook) => hook.url(),
         };
         assert_eq!(read.configuration.unwrap().notify.into_iter().map(text).collect::<Vec<_>>().join(" "), expected);
     }
@@ -156,7 +156,7 @@ fn doubtful_punctuation_stays_in_free_text_with_a_warning() {
         assert_eq!(warns(&read, "literal-punctuation"), warning, "{written}");
         assert_eq!(
             read.configuration.unwrap().groups[0].resources[1].watching.expect,
-            Some(Expect::Text(expected.into()))
+            Some(ExpectedResponse::Text(expected.into()))
         );
     }
 }

@@ -2,9 +2,9 @@
 
 use crate::common::{brief, full, machine, tutorial, with_systemd};
 use snapbox::{assert_data_eq, file};
-use systole_config::{Medium, ResourceKind, Severity, Surroundings, fix, read};
+use systole_config::{HostFacts, LinkConfig, ResourceKind, Severity, fix, read};
 
-fn with_apache_enabled(mut machine: Surroundings) -> Surroundings {
+fn with_apache_enabled(mut machine: HostFacts) -> HostFacts {
     machine.enabled_units = vec!["apache2".into(), "cron".into()];
     machine
 }
@@ -52,8 +52,8 @@ fn fix_makes_them_start_on_both() {
         let configuration = reading.configuration.unwrap();
         let me = if uname.starts_with("nico") { "nico.test.local" } else { "dracofeu" };
         assert_eq!(configuration.core.me.as_str(), me);
-        assert_eq!(configuration.media.len(), 2);
-        assert!(matches!(configuration.media[0], Medium::Bcast { port: 694, .. }));
+        assert_eq!(configuration.links.len(), 2);
+        assert!(matches!(configuration.links[0], LinkConfig::Bcast { port: 694, .. }));
         let kinds: Vec<&ResourceKind> = configuration.groups[0].resources.iter().map(|r| &r.kind).collect();
         assert_eq!(kinds, [&ResourceKind::Address, &ResourceKind::Apache, &ResourceKind::MailTo]);
         assert_eq!(configuration.core.groups[0].interfaces, ["eth0"]);

@@ -2,13 +2,13 @@
 //! node has just started and its disk may have lost the end of the log. A comparison never replaces the grant.
 //! See replication.rs for how two data states are ordered.
 
-use super::{Leave, Replica};
+use super::{GrantOverride, LocalReplica};
 use crate::beat::Fitness;
 use crate::cluster::Cluster;
-use crate::command::Command::{AcceptLoss, ShowStatus};
+use crate::command::SuggestedCommand::{AcceptLoss, ShowStatus};
 use crate::peer::Peer;
-use crate::replication::{Comparison, DetailKind};
-use crate::right::Asking;
+use crate::replication::{DataComparison, DetailKind};
+use crate::right::GrantRequest;
 use std::time::Duration;
 
 /// A database that starts at boot reports its position, or its crash recovery, within this time.
@@ -18,32 +18,36 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The consequence of a comparison for this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Promotion {
+pub(super) enum PromotionDecision {
     /// The write grant and the home node decide.
     AsUsual,
     /// This node may ask for the first term, even if it is not the home node.
     Preferred,
     /// Wait: a node has not reported its log position yet.
     Pending,
-    Refused(Objection),
+    Refused(PromotionObjection),
 }
 
 /// The reason why the data of this node must not be promoted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Objection {
+pub(super) enum PromotionObjection {
     PeerIsAhead,
     Diverged,
     NotComparable,
 }
 
-impl Objection {
+impl PromotionObjection {
     pub(super) fn explain(self, peer: &Peer) -> String {
         let peer = &peer.name;
         let choose = format!("run this on the node whose data you want to keep: {AcceptLoss}");
         match self {
-            Objection::PeerIsAhead => format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there"),
-            Objection::Diverged => format!("this node and {peer} have different databases or histories; {choose}"),
-            Objection::NotComparable => format!(
+            PromotionObjection::PeerIsAhead => {
+                format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there")
+            }
+            PromotionObjection::Diverged => {
+                format!("this node and {peer} have different databases or histories; {choose}")
+            }
+            PromotionObjection::NotComparable => format!(
                 "cannot tell whether this node or {peer} has the latest commits; start the database on both \
                  nodes, or {choose}"
             ),
@@ -52,44 +56,48 @@ impl Objection {
 }
 
 impl Cluster {
-    pub(super) fn promotion(&self, index: usize, copy: &Replica, peer: &Peer) -> Promotion {
+    pub(super) fn promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
         // A request for the grant cannot be withdrawn.
-        let decided = copy.standing.record.asks != Asking::Nobody || copy.leave == Some(Leave::Loss);
+        let decided =
+            copy.grant.record.asks != GrantRequest::Nobody || copy.grant_override == Some(GrantOverride::Loss);
         if decided || !self.is_comparing(index, copy, peer) {
-            Promotion::AsUsual
-        } else if copy.line().number == 0 {
+            PromotionDecision::AsUsual
+        } else if copy.term().number == 0 {
             self.first_promotion(copy, peer)
         } else {
             self.later_promotion(index, copy, peer)
         }
     }
 
-    pub(super) fn is_comparing(&self, index: usize, copy: &Replica, peer: &Peer) -> bool {
+    pub(super) fn is_comparing(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> bool {
         let group = &self.groups[index];
-        copy.settings.reports && group.is_free() && !peer.holds(group.settings.id) && copy.word_of(peer).is_some()
+        copy.settings.reports
+            && group.is_free()
+            && !peer.holds(group.settings.id)
+            && copy.announcement_of(peer).is_some()
     }
 
     /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
     /// were lost.
-    fn first_promotion(&self, copy: &Replica, peer: &Peer) -> Promotion {
+    fn first_promotion(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
         let is_earlier_version = copy.report_of(peer).is_none();
-        let peer_has_term = copy.word_of(peer).is_some_and(|word| word.line.number > 0);
+        let peer_has_term = copy.announcement_of(peer).is_some_and(|word| word.term.number > 0);
         if peer_has_term || is_earlier_version && (copy.is_origin() || copy.settings.risk) {
-            return Promotion::AsUsual;
+            return PromotionDecision::AsUsual;
         }
         match copy.compare(peer, false) {
-            Comparison::Ahead => Promotion::Preferred,
-            Comparison::Equal => Promotion::AsUsual,
-            Comparison::Behind => Promotion::Refused(Objection::PeerIsAhead),
-            Comparison::Diverged => Promotion::Refused(Objection::Diverged),
-            Comparison::Unknown if self.expects_position(copy, peer) => Promotion::Pending,
-            Comparison::Unknown => Promotion::Refused(Objection::NotComparable),
+            DataComparison::Ahead => PromotionDecision::Preferred,
+            DataComparison::Equal => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
+            DataComparison::Unknown => PromotionDecision::Refused(PromotionObjection::NotComparable),
         }
     }
 
-    fn later_promotion(&self, index: usize, copy: &Replica, peer: &Peer) -> Promotion {
-        let Some(report) = copy.report_of(peer) else { return Promotion::AsUsual };
-        let in_sync = copy.standing.arbiter().is_some();
+    fn later_promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
+        let Some(report) = copy.report_of(peer) else { return PromotionDecision::AsUsual };
+        let in_sync = copy.grant.arbiter().is_some();
         // After replication is set up again, the grant record still describes the previous data.
         let new_setup = report.data.is_some_and(|data| data.origin) || copy.is_origin() && in_sync;
         // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
@@ -97,32 +105,32 @@ impl Cluster {
         let fitness = peer.claim(self.groups[index].settings.id).map(|claim| claim.fitness);
         let peer_is_out = peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
         match copy.compare(peer, true) {
-            Comparison::Behind if new_setup => Promotion::Refused(Objection::PeerIsAhead),
-            _ if copy.standing.has_right() && !copy.verified && !peer_is_out => self.promotion_with_grant(copy, peer),
-            _ if copy.verified || !in_sync => Promotion::AsUsual,
-            Comparison::Diverged => Promotion::Refused(Objection::Diverged),
-            _ if peer_is_out => Promotion::AsUsual,
-            Comparison::Behind => Promotion::Refused(Objection::PeerIsAhead),
-            Comparison::Unknown if self.expects_position(copy, peer) => Promotion::Pending,
-            Comparison::Ahead | Comparison::Equal | Comparison::Unknown => Promotion::AsUsual,
+            DataComparison::Behind if new_setup => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            _ if copy.grant.has_grant() && !copy.verified && !peer_is_out => self.promotion_with_grant(copy, peer),
+            _ if copy.verified || !in_sync => PromotionDecision::AsUsual,
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            _ if peer_is_out => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
+            DataComparison::Ahead | DataComparison::Equal | DataComparison::Unknown => PromotionDecision::AsUsual,
         }
     }
 
     /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
     /// too rare to wait for the peer's crash recovery.
-    fn promotion_with_grant(&self, copy: &Replica, peer: &Peer) -> Promotion {
+    fn promotion_with_grant(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
         let may_be_ahead = copy.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
         let is_open = || copy.comparing_since.is_none_or(|since| !self.clock.due(since + POSITION_TIMEOUT));
         if copy.has_lost_its_log_tail(peer) {
-            Promotion::Refused(Objection::PeerIsAhead)
-        } else if may_be_ahead && copy.compare(peer, true) == Comparison::Unknown && is_open() {
-            Promotion::Pending
+            PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
+        } else if may_be_ahead && copy.compare(peer, true) == DataComparison::Unknown && is_open() {
+            PromotionDecision::Pending
         } else {
-            Promotion::AsUsual
+            PromotionDecision::AsUsual
         }
     }
 
-    fn expects_position(&self, copy: &Replica, peer: &Peer) -> bool {
+    fn expects_position(&self, copy: &LocalReplica, peer: &Peer) -> bool {
         let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
         let recovers =
             copy.detail(DetailKind::Step).is_some() || theirs.is_some_and(|detail| detail.kind == DetailKind::Step);
@@ -131,15 +139,15 @@ impl Cluster {
     }
 }
 
-impl Replica {
+impl LocalReplica {
     /// Whether the peer has all of the local log and more. If so, the peer is not stale, whatever the grant says.
     pub(super) fn has_lost_its_log_tail(&self, peer: &Peer) -> bool {
         let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
         both.is_some_and(|(ours, theirs)| theirs.extends(&ours))
     }
 
-    fn compare(&self, peer: &Peer, in_sync: bool) -> Comparison {
+    fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
         let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
-        both.map_or(Comparison::Unknown, |(ours, theirs)| ours.compare(&theirs, in_sync))
+        both.map_or(DataComparison::Unknown, |(ours, theirs)| ours.compare(&theirs, in_sync))
     }
 }

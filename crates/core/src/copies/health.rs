@@ -4,10 +4,10 @@
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
-use crate::readiness::{Check, Health, Safeguard};
+use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
 use crate::replication::{DetailKind, ReplicaDetail};
-use crate::right::Fit;
-use crate::status::{CopyStatus, NodeDetail};
+use crate::right::SyncState;
+use crate::status::{NodeDetail, ReplicationStatus};
 use crate::time::ms;
 
 impl Cluster {
@@ -26,10 +26,10 @@ impl Cluster {
         matches!(detail.kind, DetailKind::Step | DetailKind::Blocker).then_some(&detail.text)
     }
 
-    pub(crate) fn add_replica_details(&self, index: usize, status: &mut CopyStatus) {
+    pub(crate) fn add_replica_details(&self, index: usize, status: &mut ReplicationStatus) {
         let fit = self.replica(index).and_then(|(copy, _)| copy.seen.fit.filter(|_| copy.seen.trouble.is_none()));
         status.details = self.replica_details(index);
-        status.connected = fit.is_some_and(|(_, fit)| fit != Fit::Unknown);
+        status.connected = fit.is_some_and(|(_, fit)| fit != SyncState::Unknown);
         status.blocked = self.switchover_blocker(index).is_some();
     }
 
@@ -59,27 +59,27 @@ impl Cluster {
     }
 
     /// The evidence that a failover of the group would keep every commit.
-    pub(crate) fn replica_check(&self, index: usize) -> Option<Check> {
+    pub(crate) fn replica_check(&self, index: usize) -> Option<SafeguardCheck> {
         let (copy, peer) = self.replica(index)?;
         let details = self.replica_details(index);
         let (result, reason) = match details.iter().find(|detail| detail.kind != DetailKind::Note) {
             Some(NodeDetail { node, text, .. }) => {
-                (Health::Failed, Some(format!("on {node}, {}", text.trim_end_matches('.'))))
+                (SafeguardHealth::Failed, Some(format!("on {node}, {}", text.trim_end_matches('.'))))
             }
-            None if !copy.is_in_sync(peer) => (Health::Failed, Some("it is not in sync".to_owned())),
-            None if copy.seen.trouble.is_some() => (Health::Failed, copy.seen.trouble.clone()),
+            None if !copy.is_in_sync(peer) => (SafeguardHealth::Failed, Some("it is not in sync".to_owned())),
+            None if copy.seen.trouble.is_some() => (SafeguardHealth::Failed, copy.seen.trouble.clone()),
             None if copy.seen.fit.is_none() => {
-                (Health::Unknown, Some("the replica script has not reported its state yet".to_owned()))
+                (SafeguardHealth::Unknown, Some("the replica script has not reported its state yet".to_owned()))
             }
-            None => (Health::Healthy, None),
+            None => (SafeguardHealth::Healthy, None),
         };
         let subject = format!("the replica of {}", self.groups[index].settings.key);
-        Some(Check { safeguard: Safeguard::Replica, subject, result, reason, age_ms: None })
+        Some(SafeguardCheck { safeguard: Safeguard::Replica, subject, result, reason, age_ms: None })
     }
 
     /// The check, if this node should notify about it. A replica that is out of sync has events of its own, and the peer notifies
     /// about the problems that it has found.
-    pub(crate) fn replica_check_to_notify(&self, index: usize) -> Option<Check> {
+    pub(crate) fn replica_check_to_notify(&self, index: usize) -> Option<SafeguardCheck> {
         let (copy, peer) = self.replica(index).filter(|(copy, _)| copy.settings.reports)?;
         let is_blocked = copy.is_in_sync(peer) && self.switchover_blocker(index).is_some();
         self.replica_check(index)

@@ -4,7 +4,7 @@
 //! has no carrier. See timing.rs for the lifetime of an address.
 
 use crate::cluster::Cluster;
-use crate::group::{Interruption, Move, State};
+use crate::group::{GroupState, Interruption, StopReason};
 use crate::job::{Job, JobKind};
 use crate::names::GroupId;
 use crate::output::Output;
@@ -24,23 +24,24 @@ impl Cluster {
     ///
     /// A peer may have taken over, so each group is suspended or stopped before the next heartbeat. Groups under
     /// maintenance are exempt: their addresses last longer, and no peer takes over.
-    pub(crate) fn lapsed(&mut self) {
-        let is_short_stall = self.clock.stalls.draining && self.clock.stalls.lately(self.clock.now) < SHORT_STALL;
+    pub(crate) fn on_addresses_expired(&mut self) {
+        let is_short_stall =
+            self.clock.stalls.draining && self.clock.stalls.longest_recent(self.clock.now) < SHORT_STALL;
         for index in 0..self.groups.len() {
             let group = &self.groups[index];
             if is_short_stall && self.can_suspend(group) {
                 self.suspend_briefly(index, Interruption::Stall);
-            } else if !group.is_suspended() && !self.outlasts_lapse(group.settings.id) {
-                self.give_up(index, &Move::Lapsed);
+            } else if !group.is_suspended() && !self.maintenance_keeps_addresses(group.settings.id) {
+                self.give_up(index, &StopReason::AddressesExpired);
             }
         }
     }
 
     /// Stops a group that a peer may be running, and removes its service addresses first.
-    pub(crate) fn give_up(&mut self, index: usize, reason: &Move) {
-        if self.groups[index].here().runs() {
+    pub(crate) fn give_up(&mut self, index: usize, reason: &StopReason) {
+        if self.groups[index].claim_state().runs() {
             let step = self.groups[index].release(reason, None, self.clock.now);
-            self.carry_out(index, step);
+            self.apply_step(index, step);
         }
         self.lose_addresses(index);
     }
@@ -49,10 +50,10 @@ impl Cluster {
     ///
     /// Without carrier, a peer may take the addresses while a slow service is still stopping, and the carrier may then
     /// return.
-    pub(crate) fn settle_addresses(&mut self, index: usize) {
+    pub(crate) fn reconcile_addresses(&mut self, index: usize) {
         let group = &self.groups[index].settings;
         let elsewhere = self.peers.values().any(|p| p.claim(group.id).is_some_and(|c| c.state.runs()));
-        if elsewhere || group.interfaces.iter().any(|interface| self.media.is_uncabled(interface)) {
+        if elsewhere || group.interfaces.iter().any(|interface| self.network.lacks_carrier(interface)) {
             self.lose_addresses(index);
         }
     }
@@ -60,13 +61,13 @@ impl Cluster {
     /// Reissues the running stop job, so that the hands process removes the service addresses immediately.
     fn lose_addresses(&mut self, index: usize) {
         let group = &mut self.groups[index];
-        let State::Stopping { in_order, .. } = &mut group.state else { return };
+        let GroupState::Stopping { in_order, .. } = &mut group.state else { return };
         if !std::mem::take(in_order) {
             return;
         }
         if let Some((id, kind @ (JobKind::Stop | JobKind::Yield))) = group.job {
             let group = group.settings.id;
-            self.outbox.push(Output::Do(Job { id, group, kind, with: None, addresses_first: true }));
+            self.outbox.push(Output::Run(Job { id, group, kind, with: None, addresses_first: true }));
         }
     }
 }

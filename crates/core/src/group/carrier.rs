@@ -2,28 +2,28 @@
 
 use crate::beat::Fitness;
 use crate::cluster::Cluster;
-use crate::group::{Group, Interruption, Uncabled};
+use crate::group::{Interruption, ManagedGroup, ServiceCarrierLoss};
 use crate::names::NodeName;
-use crate::node::HURRY;
+use crate::node::FAST_INTERVAL;
 use std::time::Duration;
 
 impl Cluster {
     pub(super) fn watch_carrier(&mut self, index: usize, fitness: Fitness) {
         let (group, now) = (&self.groups[index], self.clock.now);
-        let before = group.hold().and_then(|hold| hold.uncabled);
-        let starting = || Uncabled { since: now, said: None, until: now + self.answer_timeout(group) };
+        let before = group.hold().and_then(|hold| hold.carrier_loss);
+        let starting = || ServiceCarrierLoss { since: now, said: None, until: now + self.answer_timeout(group) };
         let uncabled = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
         // Remove the addresses early: the peer sends ARP probes before it takes over, and another interface of this
         // node might answer them.
-        let is_due = |uncabled: &Uncabled| {
-            let Some(respite) = self.pulse_respite(group) else { return false };
+        let is_due = |uncabled: &ServiceCarrierLoss| {
+            let Some(respite) = self.host_probe_grace(group) else { return false };
             !self.has_link_to_peer() && self.can_suspend(group) && self.clock.due(uncabled.since + respite / 3)
         };
-        if let Some(Uncabled { until, .. }) = uncabled.filter(is_due) {
+        if let Some(ServiceCarrierLoss { until, .. }) = uncabled.filter(is_due) {
             self.suspend(index, Interruption::NoCarrier, until);
         }
         if let Some(hold) = self.groups[index].hold_mut() {
-            hold.uncabled = uncabled;
+            hold.carrier_loss = uncabled;
         }
     }
 
@@ -31,20 +31,20 @@ impl Cluster {
     ///
     /// Waits until `to` has acknowledged the heartbeat that reported the loss, or for a timeout. That node may not
     /// receive our heartbeats, or may have lost its own carrier on the same switch.
-    pub(super) fn may_relieve(&self, to: &NodeName, group: &Group) -> bool {
-        let Some(uncabled) = group.hold().and_then(|hold| hold.uncabled) else { return false };
-        let heard = |said| self.peers.get(to).is_some_and(|peer| self.has_reached(peer, said));
+    pub(super) fn may_release_without_carrier(&self, to: &NodeName, group: &ManagedGroup) -> bool {
+        let Some(uncabled) = group.hold().and_then(|hold| hold.carrier_loss) else { return false };
+        let heard = |said| self.peers.get(to).is_some_and(|peer| self.has_acknowledged(peer, said));
         uncabled.said.is_some_and(heard) && self.clock.due(uncabled.since + self.carrier_tolerance())
             || self.clock.due(uncabled.until)
     }
 
     /// How long a group without carrier waits for the peer's answer. While another link works, waiting only delays the failover.
     /// Otherwise the group must be stopped, or suspended, before the peer declares this node dead.
-    fn answer_timeout(&self, group: &Group) -> Duration {
+    fn answer_timeout(&self, group: &ManagedGroup) -> Duration {
         let longest = self.longest_without_carrier();
-        let before_verdict = self.pulse_respite(group).map_or(longest, |respite| respite.min(longest));
+        let before_verdict = self.host_probe_grace(group).map_or(longest, |respite| respite.min(longest));
         if self.has_link_to_peer() {
-            HURRY.min(before_verdict).max(self.carrier_tolerance())
+            FAST_INTERVAL.min(before_verdict).max(self.carrier_tolerance())
         } else if self.can_suspend(group) {
             longest
         } else {
@@ -66,7 +66,7 @@ impl Cluster {
     }
 
     fn has_link_to_peer(&self) -> bool {
-        let mut links = self.peers.values().flat_map(|peer| peer.links.sights.iter());
-        links.any(|(link, sight)| sight.up && self.media.works(link))
+        let mut links = self.peers.values().flat_map(|peer| peer.links.states.iter());
+        links.any(|(link, sight)| sight.up && self.network.works(link))
     }
 }

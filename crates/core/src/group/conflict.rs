@@ -3,11 +3,11 @@
 //! The higher epoch wins, so the node that should keep the group raises its epoch. Every released version then gives
 //! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
 
-use super::state::{Conflict, ConflictStage};
+use super::state::{ConflictStage, GroupConflict};
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::group::placement::{self, Keep};
-use crate::group::{Group, Move, Step};
+use crate::group::placement::{self, ActivePlacement};
+use crate::group::{GroupStep, ManagedGroup, StopReason};
 use crate::job::JobKind;
 use crate::names::NodeName;
 use crate::output::Event;
@@ -25,8 +25,8 @@ const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 impl Cluster {
     /// Returns whether a failover of this group can be cancelled. A start that has touched a disk or a replica cannot
     /// be undone, and a leader is chosen by its application.
-    pub(super) fn is_contestable(&self, group: &Group) -> bool {
-        let has_data = group.settings.once || group.copy.is_some();
+    pub(super) fn is_contestable(&self, group: &ManagedGroup) -> bool {
+        let has_data = group.settings.has_data || group.replica.is_some();
         self.settings.continuity && self.settings.is_pair() && !has_data && !group.settings.follows
     }
 
@@ -40,18 +40,18 @@ impl Cluster {
         if fitness != Fitness::Fit {
             return false;
         }
-        let Some(peer) = placement::better_rival(group, self).filter(|peer| self.serves_better(group, peer)) else {
+        let Some(peer) = placement::winning_peer(group, self).filter(|peer| self.serves_better(group, peer)) else {
             return false;
         };
-        let hears_us = peer.life.proof.given && self.hears_us(peer) == Some(true);
+        let hears_us = peer.incarnation.proof.given && self.hears_us(peer) == Some(true);
         if self.clock.stalls.draining || !hears_us {
             return !self.clock.due(conflict.since + HEARD_WITHIN);
         }
         let epoch = self.highest_epoch(group.settings.id).saturating_add(1);
         let group = &mut self.groups[index];
         (group.epochs.known, group.epochs.held) = (epoch, epoch);
-        set_conflict(group, Some(Conflict { stage: ConflictStage::Raised, ..conflict }));
-        self.voice.speak_now();
+        set_conflict(group, Some(GroupConflict { stage: ConflictStage::Raised, ..conflict }));
+        self.sender.send_now();
         false
     }
 
@@ -60,20 +60,20 @@ impl Cluster {
     fn open_conflict(&mut self, index: usize) {
         let group = &self.groups[index];
         let is_known = group.hold().is_none_or(|hold| hold.conflict.is_some());
-        if is_known || !self.is_contestable(group) || placement::rival(group, self).is_none() {
+        if is_known || !self.is_contestable(group) || placement::conflicting_peer(group, self).is_none() {
             return;
         }
-        let is_behind = placement::better_rival(group, self).is_some();
+        let is_behind = placement::winning_peer(group, self).is_some();
         let stage = if is_behind { ConflictStage::Open } else { ConflictStage::Closed };
-        let conflict = Conflict { since: self.clock.now, stage, both_served: false, reported: false };
+        let conflict = GroupConflict { since: self.clock.now, stage, both_served: false, reported: false };
         set_conflict(&mut self.groups[index], Some(conflict));
-        self.voice.speak_now();
+        self.sender.send_now();
     }
 
     /// Returns whether this node should win: its service is running, while the peer's is still starting, is cut off
     /// from the network, or would fail back anyway.
-    fn serves_better(&self, group: &Group, peer: &Peer) -> bool {
-        if group.here() != ClaimState::Running {
+    fn serves_better(&self, group: &ManagedGroup, peer: &Peer) -> bool {
+        if group.claim_state() != ClaimState::Running {
             return false;
         }
         let Some(claim) = peer.claim(group.settings.id) else { return false };
@@ -81,15 +81,15 @@ impl Cluster {
     }
 
     /// After an interruption shorter than deadtime the home node keeps the group, as a failback would cost a second outage.
-    fn would_fail_back(&self, group: &Group, peer: &Peer) -> bool {
+    fn would_fail_back(&self, group: &ManagedGroup, peer: &Peer) -> bool {
         let now = self.clock.now;
         let was_short = peer.alive_since().is_some_and(|since| now.since(since) > self.deadtime())
-            && self.clock.stalls.lately(now) < self.deadtime();
+            && self.clock.stalls.longest_recent(now) < self.deadtime();
         let is_home = group.settings.home() == Some(&self.settings.me);
         was_short && is_home && self.settings.failback != Failback::Off && !group.settings.warm
     }
 
-    pub(super) fn has_removed_addresses(&self, peer: &Peer, group: &Group) -> bool {
+    pub(super) fn has_removed_addresses(&self, peer: &Peer, group: &ManagedGroup) -> bool {
         match peer.claim(group.settings.id).map(|claim| claim.state) {
             Some(ClaimState::Stopping) => group.others.letting_go.is_some_and(|at| self.clock.due(at + REMOVED_WITHIN)),
             state => !state.is_some_and(ClaimState::is_held),
@@ -101,11 +101,11 @@ impl Cluster {
     ///
     /// When the peer has stopped, the addresses are announced again, because neighbours may have cached its MAC
     /// address.
-    pub(super) fn note_rival(&mut self, index: usize, decision: Keep) -> Keep {
-        let rival = placement::rival(&self.groups[index], self);
+    pub(super) fn track_conflict(&mut self, index: usize, decision: ActivePlacement) -> ActivePlacement {
+        let rival = placement::conflicting_peer(&self.groups[index], self);
         let Some(hold) = self.groups[index].hold_mut() else { return decision };
-        let (before, conflict) = (std::mem::replace(&mut hold.rival, rival.clone()), hold.conflict);
-        let (we_keep, is_over) = (decision == Keep::Stay, before.is_some() && rival.is_none());
+        let (before, conflict) = (std::mem::replace(&mut hold.conflicting_peer, rival.clone()), hold.conflict);
+        let (we_keep, is_over) = (decision == ActivePlacement::Stay, before.is_some() && rival.is_none());
         match (conflict, rival.as_ref().or(before.as_ref())) {
             (Some(conflict), Some(node)) => {
                 let conflict = self.follow_conflict(index, conflict, node, we_keep);
@@ -121,8 +121,8 @@ impl Cluster {
         let is_cancelled =
             conflict.is_some_and(|conflict| conflict.stage == ConflictStage::Closed && !conflict.reported);
         match decision {
-            Keep::Go { reason: Move::Conflict, .. } if is_cancelled => {
-                Keep::Go { reason: Move::FailoverCancelled, to: None }
+            ActivePlacement::Go { reason: StopReason::Conflict, .. } if is_cancelled => {
+                ActivePlacement::Go { reason: StopReason::FailoverCancelled, to: None }
             }
             decision => decision,
         }
@@ -130,15 +130,21 @@ impl Cluster {
 
     /// Updates a conflict. The report waits for the outcome, because neither a cancelled start nor a service without
     /// its addresses is a split brain.
-    fn follow_conflict(&mut self, index: usize, mut conflict: Conflict, node: &NodeName, we_keep: bool) -> Conflict {
+    fn follow_conflict(
+        &mut self,
+        index: usize,
+        mut conflict: GroupConflict,
+        node: &NodeName,
+        we_keep: bool,
+    ) -> GroupConflict {
         let (group, Some(peer)) = (&self.groups[index], self.peers.get(node)) else { return conflict };
         let claim = peer.claim(group.settings.id).filter(|claim| claim.state.runs());
         // If the peer's newest message is not a heartbeat, its claim may date from before the partition.
-        let is_fresh = peer.life.beat_number == peer.life.series.last();
+        let is_fresh = peer.incarnation.beat_number == peer.incarnation.window.last();
         if let Some(claim) = claim
             && (is_fresh || !we_keep)
         {
-            let loser = if we_keep { claim.state } else { group.here() };
+            let loser = if we_keep { claim.state } else { group.claim_state() };
             conflict.both_served =
                 loser == ClaimState::Running && claim.fitness != Fitness::Unable && !group.is_suspended();
         }
@@ -158,26 +164,26 @@ impl Cluster {
 
     fn report_split_brain(&mut self, index: usize, node: &NodeName, we_keep: bool) {
         let settings = &self.groups[index].settings;
-        self.tell(Event::BothHold { group: settings.id, key: settings.key.clone(), node: node.clone(), we_keep });
+        self.emit(Event::SplitBrain { group: settings.id, key: settings.key.clone(), node: node.clone(), we_keep });
     }
 
     /// Announces the service addresses. A suspended group is skipped: its addresses are announced when they are
     /// restored.
     fn announce(&mut self, index: usize) {
         if !self.groups[index].is_suspended() {
-            self.carry_out(index, Step::job(JobKind::Announce));
+            self.apply_step(index, GroupStep::job(JobKind::Announce));
         }
     }
 
     /// Returns whether the group needs the peer's reply to end a conflict or a suspension. Heartbeats are then sent
     /// faster, so that a lost one costs little time.
-    pub(crate) fn awaits_peer(&self, group: &Group) -> bool {
+    pub(crate) fn awaits_peer(&self, group: &ManagedGroup) -> bool {
         let conflict = group.hold().and_then(|hold| hold.conflict);
         group.is_suspended() || conflict.is_some_and(|conflict| self.clock.now.since(conflict.since) < REPORTED_AFTER)
     }
 }
 
-fn set_conflict(group: &mut Group, conflict: Option<Conflict>) {
+fn set_conflict(group: &mut ManagedGroup, conflict: Option<GroupConflict>) {
     if let Some(hold) = group.hold_mut() {
         hold.conflict = conflict;
     }

@@ -1,6 +1,6 @@
 //! Counts how often each peer has crashed while running a group, to delay the failback to it.
 
-use crate::doubling::{doubled, forgotten_after};
+use crate::doubling::{backoff_delay, backoff_reset_after};
 use crate::names::NodeName;
 use crate::settings::Failback;
 use crate::time::Moment;
@@ -10,25 +10,25 @@ use std::time::Duration;
 
 /// The crashes of each peer while it ran one group, since this daemon started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Crashes(BTreeMap<NodeName, Crash>);
+pub(crate) struct CrashHistory(BTreeMap<NodeName, CrashCount>);
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Crash {
+struct CrashCount {
     count: u32,
     last: Moment,
 }
 
-impl Crashes {
+impl CrashHistory {
     /// Records that `node` is back from a crash, and returns its number of recent crashes. `stable` is the normal
     /// failback delay.
     pub(crate) fn note(&mut self, node: &NodeName, stable: Duration, now: Moment) -> u32 {
-        let count = self.lately(node, stable, now).saturating_add(1);
-        self.0.insert(node.clone(), Crash { count, last: now });
+        let count = self.recent_count(node, stable, now).saturating_add(1);
+        self.0.insert(node.clone(), CrashCount { count, last: now });
         count
     }
 
-    fn lately(&self, node: &NodeName, stable: Duration, now: Moment) -> u32 {
-        let lately = self.0.get(node).filter(|crash| now.since(crash.last) < forgotten_after(stable));
+    fn recent_count(&self, node: &NodeName, stable: Duration, now: Moment) -> u32 {
+        let lately = self.0.get(node).filter(|crash| now.since(crash.last) < backoff_reset_after(stable));
         lately.map_or(0, |crash| crash.count)
     }
 
@@ -39,15 +39,15 @@ impl Crashes {
 
     /// Returns how long `node` must stay healthy before a failback: `stable` after one crash, doubling with each
     /// further one.
-    pub(crate) fn pause(&self, node: &NodeName, stable: Duration, now: Moment) -> Duration {
-        doubled(stable, self.lately(node, stable, now))
+    pub(crate) fn failback_delay(&self, node: &NodeName, stable: Duration, now: Moment) -> Duration {
+        backoff_delay(stable, self.recent_count(node, stable, now))
     }
 
     /// Returns whether other nodes should be preferred over `node`. That applies from its second recent crash, or with
     /// `auto_failback off` from the first, so that the group does not move back by itself.
     pub(crate) fn hold_down(&self, node: &NodeName, failback: Failback, stable: Duration, now: Moment) -> bool {
         let enough = if failback == Failback::Off { 1 } else { 2 };
-        self.lately(node, stable, now) >= enough
+        self.recent_count(node, stable, now) >= enough
     }
 
     /// Clears the history for `systole cleanup`. Returns the number of nodes that had crashed repeatedly.

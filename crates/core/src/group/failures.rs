@@ -1,7 +1,7 @@
 //! The failure history of a group on this node: restarts within a sliding window, bans and retry times.
 
-use crate::doubling::doubled;
-use crate::settings::Retries;
+use crate::doubling::backoff_delay;
+use crate::settings::RetryLimit;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -9,24 +9,24 @@ use std::time::Duration;
 
 /// The initial retry delay while no node runs the group. The first retry is immediate; then this delay doubles each
 /// time.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The longest retry delay while no node runs the group.
-pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 /// A failure that comes this long after the start of the previous attempt resets the retry delay.
-const ROW: Duration = Duration::from_secs(30);
+const STREAK_WINDOW: Duration = Duration::from_secs(30);
 /// The shortest ban of this node while a peer runs the group. Normally the ban lasts for the retry window.
 const BAR_MIN: Duration = Duration::from_secs(10);
 
 /// The failure history of one group on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Failures {
+pub(crate) struct FailureHistory {
     /// Set while the group is banned from this node.
-    pub(crate) failed: Option<Failed>,
+    pub(crate) failed: Option<CurrentFailure>,
     /// The times of the failures within the retry window, oldest first. The number of allowed restarts bounds its
     /// length.
     recent: VecDeque<Moment>,
-    given_up: Option<GivenUp>,
+    given_up: Option<GroupBan>,
     /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
     on_trial: bool,
     /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
@@ -36,24 +36,24 @@ pub(crate) struct Failures {
 
 /// The cause of a ban, and the time since which no node has run the group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Failed {
+pub(crate) struct CurrentFailure {
     pub(crate) why: String,
     pub(crate) unserved_since: Option<Moment>,
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct GivenUp {
+struct GroupBan {
     /// The start of the latest ban.
     at: Moment,
     /// The number of consecutive bans. Each one doubles the duration.
     times: u32,
 }
 
-impl Failures {
+impl FailureHistory {
     /// Records the failure of the attempt that started at `begun`. Returns the number of failures within the window,
     /// and whether a local restart is still allowed.
-    pub(crate) fn note(&mut self, retries: &Retries, begun: Moment, now: Moment) -> (u32, bool) {
-        let follows = self.begun.is_some_and(|before| now.since(before) < ROW);
+    pub(crate) fn note(&mut self, retries: &RetryLimit, begun: Moment, now: Moment) -> (u32, bool) {
+        let follows = self.begun.is_some_and(|before| now.since(before) < STREAK_WINDOW);
         self.row = if follows { self.row.saturating_add(1) } else { 1 };
         self.begun = Some(begun);
         self.recent.retain(|at| now.since(*at) < retries.within);
@@ -68,28 +68,29 @@ impl Failures {
     }
 
     /// Bans the group from this node, so that a peer takes over.
-    pub(crate) fn give_up(&mut self, retries: &Retries, why: &str, now: Moment) {
+    pub(crate) fn give_up(&mut self, retries: &RetryLimit, why: &str, now: Moment) {
         let unserved_since = self.failed.take().and_then(|before| before.unserved_since);
-        self.failed = Some(Failed { why: why.to_owned(), unserved_since });
+        self.failed = Some(CurrentFailure { why: why.to_owned(), unserved_since });
         let times = match self.given_up {
             // This was an early retry, made because no peer ran the group. It does not lengthen the ban.
             Some(before) if now.since(before.at) < barred(retries, before.times) => before.times,
             Some(before) if now.since(before.at) < barred(retries, before.times) * 2 => before.times.saturating_add(1),
             _ => 1,
         };
-        self.given_up = Some(GivenUp { at: now, times });
+        self.given_up = Some(GroupBan { at: now, times });
         self.on_trial = true;
     }
 
     /// Returns the end of the ban, which applies while a peer runs the group.
-    pub(crate) fn barred_until(&self, retries: &Retries) -> Option<Moment> {
+    pub(crate) fn barred_until(&self, retries: &RetryLimit) -> Option<Moment> {
         self.given_up.map(|g| g.at + barred(retries, g.times))
     }
 
     /// Returns the time of the next retry while no node runs the group. The delay counts from the start of the last
     /// attempt, so a slow failure needs no extra wait.
     pub(crate) fn next_try(&self) -> Moment {
-        let pause = if self.row > 1 { doubled(PAUSE, self.row - 1).min(PAUSE_MAX) } else { Duration::ZERO };
+        let pause =
+            if self.row > 1 { backoff_delay(RETRY_DELAY, self.row - 1).min(RETRY_DELAY_MAX) } else { Duration::ZERO };
         self.begun.map_or(Moment::default(), |begun| begun + pause)
     }
 
@@ -100,8 +101,8 @@ impl Failures {
 }
 
 /// Returns the duration of the ban after `times` consecutive bans.
-fn barred(retries: &Retries, times: u32) -> Duration {
-    doubled(retries.within.max(BAR_MIN), times)
+fn barred(retries: &RetryLimit, times: u32) -> Duration {
+    backoff_delay(retries.within.max(BAR_MIN), times)
 }
 
 #[cfg(test)]
@@ -109,20 +110,20 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    const RETRIES: Retries = Retries { count: 3, within: Duration::from_secs(600) };
+    const RETRIES: RetryLimit = RetryLimit { count: 3, within: Duration::from_secs(600) };
 
     fn at(s: u64) -> Moment {
         Moment::from_ms(s * 1000)
     }
 
     /// Records a failure at second `s`, after one second of running.
-    fn fails(failures: &mut Failures, retries: &Retries, s: u64) -> (u32, bool) {
+    fn fails(failures: &mut FailureHistory, retries: &RetryLimit, s: u64) -> (u32, bool) {
         failures.note(retries, at(s.saturating_sub(1)), at(s))
     }
 
     #[test]
     fn failures_age_one_by_one() {
-        let mut failures = Failures::default();
+        let mut failures = FailureHistory::default();
         for (s, count) in [(0, 1), (300, 2), (500, 3)] {
             assert_eq!(fails(&mut failures, &RETRIES, s), (count, true));
         }
@@ -135,8 +136,8 @@ mod tests {
     }
 
     #[test]
-    fn after_it_was_given_up_it_has_one_try_until_it_has_run_for_a_window() {
-        let mut failures = Failures::default();
+    fn no_restart_after_a_ban_until_the_group_has_run_for_a_window() {
+        let mut failures = FailureHistory::default();
         failures.give_up(&RETRIES, "it ended", at(0));
         assert_eq!(failures.note(&RETRIES, at(5000 - 599), at(5000)), (1, false));
         assert_eq!(failures.note(&RETRIES, at(5100 - 600), at(5100)), (2, true));
@@ -145,15 +146,15 @@ mod tests {
 
     #[test]
     fn without_retries_the_first_failure_is_one_too_many() {
-        let none = Retries { count: 0, within: Duration::from_secs(600) };
-        let mut failures = Failures::default();
+        let none = RetryLimit { count: 0, within: Duration::from_secs(600) };
+        let mut failures = FailureHistory::default();
         assert_eq!(fails(&mut failures, &none, 0), (1, false));
         assert_eq!(fails(&mut failures, &none, 1), (1, false));
     }
 
     #[test]
-    fn while_nobody_serves_it_pauses_grow_to_ten_seconds_and_begin_anew_with_each_row() {
-        let mut failures = Failures::default();
+    fn retry_delay_grows_to_ten_seconds_and_resets_after_a_quiet_period() {
+        let mut failures = FailureHistory::default();
         for (begun, late) in [(at(1000), 0), (at(5000), 0), (at(9000), 40)] {
             let mut begun = begun;
             for wanted in [0, 500, 1000, 2000, 4000, 8000, 10_000, 10_000] {
@@ -166,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn another_node_that_serves_bars_it_for_twice_as_long_each_time() {
-        let mut failures = Failures::default();
+    fn ban_doubles_while_a_peer_runs_the_group() {
+        let mut failures = FailureHistory::default();
         assert_eq!(failures.barred_until(&RETRIES), None);
         let mut now = at(1000);
         for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {

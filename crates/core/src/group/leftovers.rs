@@ -6,12 +6,12 @@
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::group::placement;
-use crate::group::safety::{self, Doubt, SafeToTake};
+use crate::group::safety::{self, SafeToTake, StartBlocker};
 use crate::names::NodeName;
-use crate::peer::{Dialect, Presence};
+use crate::peer::{PeerPresence, PeerProtocol};
 
 /// The action to take for a leftover group.
-enum Fate {
+enum LeftoverAction {
     Keep(SafeToTake),
     /// A peer's heartbeat or a probe result is still missing.
     Wait,
@@ -20,38 +20,41 @@ enum Fate {
 
 impl Cluster {
     /// Adopts or stops a leftover group once that can be decided. Returns true if its state changed.
-    pub(crate) fn settle_leftover(&mut self, index: usize) -> bool {
-        if self.groups[index].leftover().is_none() || self.clock.stalls.draining || !self.life.hands.up {
+    pub(crate) fn reconcile_leftover(&mut self, index: usize) -> bool {
+        if self.groups[index].leftover().is_none() || self.clock.stalls.draining || !self.incarnation.hands.up {
             return false;
         }
         let now = self.clock.now;
-        let step = match self.fate_of_leftover(index) {
-            Fate::Wait => return false,
-            Fate::Keep(proof) => {
+        let step = match self.leftover_action(index) {
+            LeftoverAction::Wait => return false,
+            LeftoverAction::Keep(proof) => {
                 let due = placement::failback_due(&self.groups[index], self);
                 let highest = self.highest_epoch(self.groups[index].settings.id);
                 let untouched = self.is_maintained(self.groups[index].settings.id);
                 self.groups[index].keep(proof, highest, due, untouched, now)
             }
-            Fate::GiveUp(why) => self.groups[index].stop(&why, now),
+            LeftoverAction::GiveUp(why) => self.groups[index].stop(&why, now),
         };
-        self.carry_out(index, step);
+        self.apply_step(index, step);
         true
     }
 
-    fn fate_of_leftover(&self, index: usize) -> Fate {
+    fn leftover_action(&self, index: usize) -> LeftoverAction {
         let group = &self.groups[index];
-        let Some(leftover) = group.leftover() else { return Fate::Wait };
+        let Some(leftover) = group.leftover() else { return LeftoverAction::Wait };
         let id = group.settings.id;
         let holder = self.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
         // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
         // not inspected the group yet claims `Unable`.
         let twin = self.peers.values().find(|p| {
             let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
-            found && p.life.proof.given && !p.life.lags && placement::goes_first(&group.settings, self, p)
+            found
+                && p.incarnation.proof.given
+                && !p.incarnation.lags
+                && placement::has_priority(&group.settings, self, p)
         });
         if let Some(twin) = twin {
-            return Fate::GiveUp(format!(
+            return LeftoverAction::GiveUp(format!(
                 "the group's resources were left over from before the daemon started, and it also runs on {}",
                 twin.name
             ));
@@ -60,12 +63,14 @@ impl Cluster {
             // No peer takes over during maintenance, so the group can wait instead of being stopped.
             let proof = safety::examine_leftover(self, index, self.has_waited());
             return match proof {
-                Ok(proof) if !self.clock.due(leftover.until) => Fate::Keep(proof),
-                _ => Fate::Wait,
+                Ok(proof) if !self.clock.due(leftover.until) => LeftoverAction::Keep(proof),
+                _ => LeftoverAction::Wait,
             };
         }
         let left = |why: &str| {
-            Fate::GiveUp(format!("the group's resources were left over from before the daemon started, and {why}"))
+            LeftoverAction::GiveUp(format!(
+                "the group's resources were left over from before the daemon started, and {why}"
+            ))
         };
         match self.fitness(index) {
             Fitness::Fit if group.settings.rank(&self.settings.me).is_some() => {}
@@ -74,40 +79,41 @@ impl Cluster {
             Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
         }
         // The legacy protocol cannot express the adoption of a running group.
-        if let Some(old) = self.peers.values().find(|p| p.life.dialect == Dialect::Heartbeat) {
+        if let Some(old) = self.peers.values().find(|p| p.incarnation.protocol == PeerProtocol::Heartbeat) {
             return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", old.name));
         }
         if let Some(holder) = holder {
             return left(&format!("{} has taken it over", holder.name));
         }
         match safety::examine_leftover(self, index, self.has_waited()) {
-            Ok(proof) if !self.clock.due(leftover.until) => Fate::Keep(proof),
+            Ok(proof) if !self.clock.due(leftover.until) => LeftoverAction::Keep(proof),
             Ok(_) => left("its service address has expired"),
             Err(doubt) if self.clock.due(leftover.until) => left(&why_unknown(&doubt)),
-            Err(_) => Fate::Wait,
+            Err(_) => LeftoverAction::Wait,
         }
     }
 
     /// Returns whether every live peer has had time to send a heartbeat since this daemon started.
     fn has_waited(&self) -> bool {
-        self.clock.due(self.life.started + self.patience())
+        self.clock.due(self.incarnation.started + self.max_heartbeat_gap())
     }
 
     /// Returns whether a leftover group needs ARP probes, because a peer that may also run it has sent no claim for it.
-    pub(crate) fn asks_for_leftover(&self, index: usize) -> bool {
-        let left = self.groups.get(index).is_some_and(|g| g.here() == ClaimState::Stopping && g.leftover().is_some());
+    pub(crate) fn leftover_needs_arp_probe(&self, index: usize) -> bool {
+        let left =
+            self.groups.get(index).is_some_and(|g| g.claim_state() == ClaimState::Stopping && g.leftover().is_some());
         left && self
             .peers
             .values()
-            .any(|p| p.presence == Presence::NeverHeard || p.passes_over(self.groups[index].settings.id))
+            .any(|p| p.presence == PeerPresence::NeverHeard || p.lacks_group(self.groups[index].settings.id))
     }
 }
 
-fn why_unknown(doubt: &Doubt) -> String {
+fn why_unknown(doubt: &StartBlocker) -> String {
     let of = |node: &NodeName| format!("{node} did not confirm in time that it has not taken over");
     match doubt {
-        Doubt::NotYetHeard { node } => format!("{node} is unreachable and may have taken over"),
-        Doubt::NotConfirmed { by } | Doubt::WishedBy { by } | Doubt::Held { by } => of(by),
+        StartBlocker::NotYetHeard { node } => format!("{node} is unreachable and may have taken over"),
+        StartBlocker::NotConfirmed { by } | StartBlocker::WantedBy { by } | StartBlocker::Held { by } => of(by),
         other => other.to_string(),
     }
 }

@@ -2,30 +2,30 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::decision::Silent;
-use crate::group::reaching::Outreach;
+use crate::decision::SilenceTimeline;
+use crate::group::reaching::ReachComparison;
 use crate::group::safety::SafeToTake;
-use crate::group::{Group, Move, State};
+use crate::group::{GroupState, ManagedGroup, StopReason};
 use crate::names::NodeName;
-use crate::peer::{Peer, Presence};
+use crate::peer::{Peer, PeerPresence};
 use crate::settings::{Failback, GroupSettings};
-use crate::status::Verdict;
+use crate::status::TimeoutReason;
 use std::cmp::{Ordering, Reverse};
 
 /// The decision for a group that runs on this node.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Keep {
+pub(crate) enum ActivePlacement {
     Stay,
-    Go { reason: Move, to: Option<NodeName> },
+    Go { reason: StopReason, to: Option<NodeName> },
 }
 
 /// The decision for a group that does not run on this node.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum StandbyPlacement {
     /// Another node runs the group, or should.
     Leave,
     /// This node should run the group. `of` is the active node that is asked to release it.
-    Wish { of: Option<NodeName> },
+    Want { of: Option<NodeName> },
 }
 
 /// Returns the node's position in the order of preference. Nodes that are not listed come last.
@@ -37,9 +37,9 @@ pub(crate) fn rank(settings: &GroupSettings, node: &NodeName) -> usize {
 ///
 /// The order of preference decides. Nodes with different configurations share no such order, so the lower configuration
 /// digest wins. All nodes compute the same total order, so exactly one candidate wins.
-pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Peer) -> bool {
+pub(crate) fn has_priority(settings: &GroupSettings, cluster: &Cluster, peer: &Peer) -> bool {
     let place = |name| (rank(settings, name), name);
-    match peer.life.beat.as_ref().map(|beat| beat.configuration.cmp(&cluster.announced_digest())) {
+    match peer.incarnation.beat.as_ref().map(|beat| beat.configuration.cmp(&cluster.announced_digest())) {
         Some(Ordering::Less) => true,
         Some(Ordering::Greater) => false,
         Some(Ordering::Equal) | None => place(&peer.name) < place(&cluster.settings.me),
@@ -49,12 +49,12 @@ pub(crate) fn goes_first(settings: &GroupSettings, cluster: &Cluster, peer: &Pee
 /// Returns whether an unreachable peer blocks every start, as it does among more than two nodes without quorum. A group
 /// released in that state would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
-    let silent = |peer: &Peer| matches!(peer.presence, Presence::NeverHeard | Presence::Dead(_));
+    let silent = |peer: &Peer| matches!(peer.presence, PeerPresence::NeverHeard | PeerPresence::Dead(_));
     !cluster.judges_silence() && cluster.peers.values().any(silent)
 }
 
 /// Returns the most preferred live peer that can take the group.
-pub(crate) fn successor(group: &Group, cluster: &Cluster) -> Option<NodeName> {
+pub(crate) fn successor(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
     let fit = |name: &&NodeName| cluster.peers.get(*name).is_some_and(|p| p.would_take(group.settings.id));
     group.settings.nodes.iter().find(fit).filter(|_| !nobody_may_take(cluster)).cloned()
 }
@@ -62,61 +62,63 @@ pub(crate) fn successor(group: &Group, cluster: &Cluster) -> Option<NodeName> {
 /// Returns whether this node would take the group if the peer `gone` failed.
 ///
 /// Only that node sends ARP probes: two probing nodes would each mistake the other for the active node.
-pub(crate) fn is_next(group: &Group, gone: &Peer, cluster: &Cluster) -> bool {
+pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> bool {
     let (me, id) = (&cluster.settings.me, group.settings.id);
     let takes = |node: &&NodeName| **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id));
     cluster.settings.is_pair() || group.settings.nodes.iter().find(takes) == Some(me)
 }
 
 /// Decides whether a running group stays on this node. The rules are in order of priority.
-pub(crate) fn keep(group: &Group, fitness: Fitness, cluster: &Cluster) -> Keep {
+pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> ActivePlacement {
     let id = group.settings.id;
-    if let Some(rival) = better_rival(group, cluster) {
-        return Keep::Go { reason: Move::Conflict, to: Some(rival.name.clone()) };
+    if let Some(rival) = winning_peer(group, cluster) {
+        return ActivePlacement::Go { reason: StopReason::Conflict, to: Some(rival.name.clone()) };
     }
     // Maintenance blocks every move except the resolution of a split brain, which is handled above.
     if cluster.is_maintained(id) {
-        return Keep::Stay;
+        return ActivePlacement::Stay;
     }
     let successor = successor(group, cluster);
-    if cluster.life.is_leaving() {
-        return Keep::Go { reason: Move::Leaving, to: successor };
+    if cluster.incarnation.is_leaving() {
+        return ActivePlacement::Go { reason: StopReason::Leaving, to: successor };
     }
     if cluster.clock.stalls.draining || nobody_may_take(cluster) {
         // After a stall, the queued messages may still show that the target has shut down or died.
-        return Keep::Stay;
+        return ActivePlacement::Stay;
     }
     if let Some(to) = group.ordered_to().cloned().or_else(|| asked_by(group, cluster))
         && cluster.peers.get(&to).is_some_and(|p| p.would_take(id) && !is_silent(p, cluster))
     {
-        return Keep::Go { reason: Move::Operator, to: Some(to) };
+        return ActivePlacement::Go { reason: StopReason::Operator, to: Some(to) };
     }
     let leader = successor.clone().filter(|to| cluster.peers.get(to).is_some_and(|p| !is_silent(p, cluster)));
     if let Some(said) = group.loses_lead(leader.is_some(), &cluster.clock) {
-        return Keep::Go { reason: Move::Led(said), to: leader };
+        return ActivePlacement::Go { reason: StopReason::NotLeader(said), to: leader };
     }
-    if fitness == Fitness::NoCarrier && successor.as_ref().is_some_and(|to| cluster.may_relieve(to, group)) {
-        return Keep::Go { reason: Move::NoCarrier, to: successor };
+    if fitness == Fitness::NoCarrier
+        && successor.as_ref().is_some_and(|to| cluster.may_release_without_carrier(to, group))
+    {
+        return ActivePlacement::Go { reason: StopReason::NoCarrier, to: successor };
     }
     let (keepalive, deadtime) = (cluster.keepalive(), cluster.deadtime());
-    if let Some((node, outreach)) = ahead(group, cluster)
-        && let (least, most) = (outreach.lasting(keepalive), outreach.borne(keepalive))
+    if let Some((node, outreach)) = better_connected_peer(group, cluster)
+        && let (least, most) = (outreach.min_delay(keepalive), outreach.max_delay(keepalive))
         && group.reach.due_at(least, most, deadtime, cluster.clock.now).is_some_and(|at| cluster.clock.due(at))
         && cluster.peers.get(&node).is_some_and(|p| !is_silent(p, cluster))
     {
-        return Keep::Go { reason: outreach.reason(), to: Some(node) };
+        return ActivePlacement::Go { reason: outreach.reason(), to: Some(node) };
     }
-    if goes_home(group, cluster) || is_failover_needless(group, cluster) {
-        return Keep::Go { reason: Move::Failback, to: group.settings.home().cloned() };
+    if should_fail_back(group, cluster) || is_failover_needless(group, cluster) {
+        return ActivePlacement::Go { reason: StopReason::Failback, to: group.settings.home().cloned() };
     }
-    Keep::Stay
+    ActivePlacement::Stay
 }
 
 /// Returns the eligible peer that reaches the most hosts outside the cluster, if it reaches more than this node.
-pub(crate) fn ahead(group: &Group, cluster: &Cluster) -> Option<(NodeName, Outreach)> {
+pub(crate) fn better_connected_peer(group: &ManagedGroup, cluster: &Cluster) -> Option<(NodeName, ReachComparison)> {
     let outreach = |name| {
         let peer = cluster.peers.get(name).filter(|p| p.would_take(group.settings.id))?;
-        cluster.outreach(peer, group).filter(|outreach| outreach.more() > 0)
+        cluster.compare_reach(peer, group).filter(|outreach| outreach.more() > 0)
     };
     // `max_by_key` returns the last maximum, so iterate in reverse to let the preferred node win a tie.
     let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, outreach(name)?)));
@@ -126,24 +128,24 @@ pub(crate) fn ahead(group: &Group, cluster: &Cluster) -> Option<(NodeName, Outre
 
 /// Returns whether a release caused by carrier loss is obsolete: our carrier is back, or the target cannot run the
 /// group either.
-pub(crate) fn word_is_void(group: &Group, fitness: Fitness, cluster: &Cluster) -> bool {
-    let unfit = |p: &Peer| p.is_alive() && p.life.beat.is_some() && !p.is_fit(group.settings.id);
-    let State::Idle(gift) = &group.state else { return false };
+pub(crate) fn is_release_obsolete(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> bool {
+    let unfit = |p: &Peer| p.is_alive() && p.incarnation.beat.is_some() && !p.is_fit(group.settings.id);
+    let GroupState::Idle(gift) = &group.state else { return false };
     let to = gift.to.as_ref().and_then(|to| cluster.peers.get(to));
-    gift.uncabled && (fitness == Fitness::Fit || to.is_some_and(unfit))
+    gift.no_carrier && (fitness == Fitness::Fit || to.is_some_and(unfit))
 }
 
 /// Returns a peer that also runs the group and wins the conflict, by a higher epoch or else by priority.
 ///
 /// Both sides compute the same winner: the node that started the group last, unless the other raises its epoch
 /// (conflict.rs).
-pub(super) fn better_rival<'a>(group: &Group, cluster: &'a Cluster) -> Option<&'a Peer> {
+pub(super) fn winning_peer<'a>(group: &ManagedGroup, cluster: &'a Cluster) -> Option<&'a Peer> {
     let id = group.settings.id;
     let holders = cluster.peers.values().filter_map(|p| Some((p, p.claim(id)?)));
     holders
         .filter(|(_, c)| c.state.runs())
         .filter(|(p, c)| {
-            c.epoch > group.epochs.known || c.epoch == group.epochs.known && goes_first(&group.settings, cluster, p)
+            c.epoch > group.epochs.known || c.epoch == group.epochs.known && has_priority(&group.settings, cluster, p)
         })
         .map(|(p, _)| p)
         .next()
@@ -153,20 +155,20 @@ pub(super) fn better_rival<'a>(group: &Group, cluster: &'a Cluster) -> Option<&'
 ///
 /// A `Stopping` claim starts no conflict, because every node sends it until its first inspection. A known conflict,
 /// however, lasts until the peer has stopped the group completely.
-pub(crate) fn rival(group: &Group, cluster: &Cluster) -> Option<NodeName> {
+pub(crate) fn conflicting_peer(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
     let id = group.settings.id;
     let runs = |p: &&Peer| p.claim(id).is_some_and(|c| c.state.runs());
     let known = || {
         group
             .hold()
-            .and_then(|hold| hold.rival.clone())
+            .and_then(|hold| hold.conflicting_peer.clone())
             .filter(|name| cluster.peers.get(name).is_some_and(|p| p.holds(id)))
     };
     cluster.peers.values().find(runs).map(|p| p.name.clone()).or_else(known)
 }
 
 /// Returns a peer that asks this node to release the group to it.
-fn asked_by(group: &Group, cluster: &Cluster) -> Option<NodeName> {
+fn asked_by(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
     let asks = |p: &&Peer| {
         p.claim(group.settings.id)
             .is_some_and(|c| c.state == ClaimState::Want && c.to.as_ref() == Some(&cluster.settings.me))
@@ -176,15 +178,15 @@ fn asked_by(group: &Group, cluster: &Cluster) -> Option<NodeName> {
 
 /// Returns whether the group fails back. That happens only right after a message from the home node: releasing to a
 /// node that has just died would cause an outage of one deadtime.
-fn goes_home(group: &Group, cluster: &Cluster) -> bool {
+fn should_fail_back(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let heard = |home: &Peer| home.heard.last == Some(cluster.clock.now);
-    let pause = |home: &NodeName| group.others.crashes.pause(home, cluster.deadtime(), cluster.clock.now);
+    let pause = |home: &NodeName| group.others.crashes.failback_delay(home, cluster.deadtime(), cluster.clock.now);
     let stable = group.settings.home().map_or(cluster.deadtime(), pause);
     // If the group was moved for reachability, the backoff of those moves also delays the failback.
-    let stable = stable.max(group.reach.pause(cluster.keepalive() * 3, cluster.deadtime(), cluster.clock.now));
+    let stable = stable.max(group.reach.move_delay(cluster.keepalive() * 3, cluster.deadtime(), cluster.clock.now));
     cluster.settings.failback != Failback::Off
         && !group.settings.follows
-        && group.hold().is_some_and(|hold| hold.up && hold.due_home)
+        && group.hold().is_some_and(|hold| hold.up && hold.failback_pending)
         && group.settings.home() != Some(&cluster.settings.me)
         && group.others.home_fit_since.is_some_and(|since| cluster.clock.now.since(since) >= stable)
         && group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(heard)
@@ -192,16 +194,16 @@ fn goes_home(group: &Group, cluster: &Cluster) -> bool {
 
 /// Returns whether to cancel a start caused by fast failure detection, because the home node is back within deadtime.
 /// Finishing it and failing back later would cost two starts instead of one.
-fn is_failover_needless(group: &Group, cluster: &Cluster) -> bool {
+fn is_failover_needless(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(home) = cluster.partner().filter(|peer| Some(&peer.name) == group.settings.home()) else { return false };
-    let is_early = |silent: Silent| {
+    let is_early = |silent: SilenceTimeline| {
         let lately = silent.last_heard.is_some_and(|at| cluster.clock.now.since(at) < cluster.deadtime());
-        lately && silent.limit == Some(Verdict::Pulseless)
+        lately && silent.limit == Some(TimeoutReason::HostProbeFailed)
     };
     cluster.is_contestable(group)
         && cluster.settings.failback != Failback::Off
-        && group.hold().is_some_and(|hold| !hold.up && hold.due_home)
-        && group.account.decision.silence.is_some_and(is_early)
+        && group.hold().is_some_and(|hold| !hold.up && hold.failback_pending)
+        && group.explanation.decision.silence.is_some_and(is_early)
         && home.would_take(group.settings.id)
         && home.claim(group.settings.id).is_some_and(|claim| !claim.state.runs())
         && !group.others.crashes.knows(&home.name)
@@ -210,23 +212,26 @@ fn is_failover_needless(group: &Group, cluster: &Cluster) -> bool {
 /// Returns whether the peer has missed a heartbeat or seems to have restarted. No group is released to such a peer: it
 /// may already be dead, or its claims may be out of date.
 fn is_silent(peer: &Peer, cluster: &Cluster) -> bool {
-    peer.candidate.is_some() || peer.heard.silence.lasting(cluster.clock.now) > cluster.patience()
+    peer.candidate.is_some() || peer.heard.silence.lasting(cluster.clock.now) > cluster.max_heartbeat_gap()
 }
 
 /// Decides whether this node should request a group that it does not run.
-pub(crate) fn reach(group: &Group, fitness: Fitness, cluster: &Cluster) -> Reach {
+pub(crate) fn place_standby(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> StandbyPlacement {
     let id = group.settings.id;
-    if cluster.life.is_leaving() || fitness != Fitness::Fit || group.settings.rank(&cluster.settings.me).is_none() {
-        return Reach::Leave;
+    if cluster.incarnation.is_leaving()
+        || fitness != Fitness::Fit
+        || group.settings.rank(&cluster.settings.me).is_none()
+    {
+        return StandbyPlacement::Leave;
     }
     if let Some(holder) = cluster.peers.values().find(|p| p.holds(id)) {
-        let wish = Reach::Wish { of: Some(holder.name.clone()) };
-        return if group.is_ordered_here() { wish } else { Reach::Leave };
+        let wish = StandbyPlacement::Want { of: Some(holder.name.clone()) };
+        return if group.is_ordered_here() { wish } else { StandbyPlacement::Leave };
     }
     if group.is_ordered_here() || chosen(group, cluster) == Some(&cluster.settings.me) && !yields(group, cluster) {
-        return Reach::Wish { of: None };
+        return StandbyPlacement::Want { of: None };
     }
-    Reach::Leave
+    StandbyPlacement::Leave
 }
 
 /// Returns the node that should start a stopped group: the one it was released to, else the one that ran it last, else
@@ -234,18 +239,21 @@ pub(crate) fn reach(group: &Group, fitness: Fitness, cluster: &Cluster) -> Reach
 ///
 /// After a partition, two nodes may each have released the group to the other in the same epoch. To avoid a deadlock,
 /// all nodes follow the release of the more preferred node.
-fn chosen<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
+fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let id = group.settings.id;
     let usable =
         |name: &NodeName| name == &cluster.settings.me || cluster.peers.get(name).is_some_and(|p| p.is_fit(id));
     let theirs = cluster.peers.values().filter_map(|p| Some((&p.name, p.claim(id)?)));
     let theirs = theirs.filter(|(_, c)| c.state == ClaimState::Idle).map(|(n, c)| (c.epoch, n, c.to.as_ref()));
-    let ours =
-        (group.here() == ClaimState::Idle).then_some((group.epochs.known, &cluster.settings.me, group.state.to()));
+    let ours = (group.claim_state() == ClaimState::Idle).then_some((
+        group.epochs.known,
+        &cluster.settings.me,
+        group.state.to(),
+    ));
     let released = theirs.chain(ours).filter_map(|(epoch, by, to)| Some((epoch, by, to?)));
     let latest =
         released.max_by_key(|(epoch, by, _)| (*epoch, Reverse(rank(&group.settings, by)))).map(|(_, _, to)| to);
-    let mut best = group.settings.nodes.iter().filter(|n| usable(n) && would_have_it(n, group, cluster)).peekable();
+    let mut best = group.settings.nodes.iter().filter(|n| usable(n) && is_candidate(n, group, cluster)).peekable();
     let first = best.peek().copied();
     let steady = best
         .find(|n| !group.others.crashes.hold_down(n, cluster.settings.failback, cluster.deadtime(), cluster.clock.now));
@@ -255,10 +263,10 @@ fn chosen<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
 /// Returns the node that stopped the group when it was cut off, if no node has started it since. A peer signals this
 /// with a `Want` claim in the same epoch. A peer of an older version that has priority ignores this rule, and gets the
 /// group.
-fn last_active<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeName> {
-    let peer = cluster.partner().filter(|peer| cluster.settings.continuity && !peer.life.files_differ)?;
+fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
+    let peer = cluster.partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
     let (id, epoch) = (group.settings.id, group.epochs.known);
-    if group.copy.is_some() {
+    if group.replica.is_some() {
         return None;
     }
     let fails_back = group.others.owed_home && cluster.settings.failback != Failback::Off;
@@ -279,37 +287,37 @@ fn last_active<'a>(group: &'a Group, cluster: &'a Cluster) -> Option<&'a NodeNam
 ///
 /// A peer with a different configuration may expect another node to start the group. It counts only while it claims
 /// `Want`; if this node does too, priority decides.
-fn would_have_it(name: &NodeName, group: &Group, cluster: &Cluster) -> bool {
-    let Some(peer) = cluster.peers.get(name).filter(|p| p.life.files_differ) else { return true };
+fn is_candidate(name: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> bool {
+    let Some(peer) = cluster.peers.get(name).filter(|p| p.incarnation.config_differs) else { return true };
     let wishes = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
     // Give way only after the peer has seen our `Want`. Otherwise both nodes could withdraw at once, again and again.
-    let insists = || group.wished_at().is_none_or(|said| cluster.has_reached(peer, said));
-    wishes && (group.here() != ClaimState::Want || goes_first(&group.settings, cluster, peer) && insists())
+    let insists = || group.want_sequence().is_none_or(|said| cluster.has_acknowledged(peer, said));
+    wishes && (group.claim_state() != ClaimState::Want || has_priority(&group.settings, cluster, peer) && insists())
 }
 
 /// Returns whether to leave the group to a peer that wants it and has been up for longer. That peer may know that this
 /// node crashed while running the group. A peer that has crashed with it too gets no such priority.
-fn yields(group: &Group, cluster: &Cluster) -> bool {
+fn yields(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let id = group.settings.id;
     let wishes = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
     // The peer must have acknowledged this incarnation, which rules out replayed heartbeats.
-    let lives = |p: &Peer| p.is_fit(id) && cluster.has_reached(p, cluster.voice.first());
+    let lives = |p: &Peer| p.is_fit(id) && cluster.has_acknowledged(p, cluster.sender.first());
     let elder = |p: &Peer| group.others.elders.contains(&p.name) && !group.others.crashes.knows(&p.name);
     cluster.peers.values().any(|p| lives(p) && elder(p) && wishes(p))
 }
 
 /// Returns whether an operator moved the group here while its home node is alive. Such a group does not fail back.
-pub(crate) fn is_sent_here(group: &Group, proof: &SafeToTake, cluster: &Cluster) -> bool {
-    is_home_alive(group, cluster) && (group.is_ordered_here() || proof.is_by_hand())
+pub(crate) fn is_sent_here(group: &ManagedGroup, proof: &SafeToTake, cluster: &Cluster) -> bool {
+    is_home_alive(group, cluster) && (group.is_ordered_here() || proof.is_requested())
 }
 
 /// Returns whether the group's home node is a peer and is alive.
-pub(crate) fn is_home_alive(group: &Group, cluster: &Cluster) -> bool {
+pub(crate) fn is_home_alive(group: &ManagedGroup, cluster: &Cluster) -> bool {
     group.settings.home().and_then(|home| cluster.peers.get(home)).is_some_and(Peer::is_alive)
 }
 
 /// Returns whether this node takes the group because its home node cannot run it, so that it should fail back later.
-pub(crate) fn failback_due(group: &Group, cluster: &Cluster) -> bool {
+pub(crate) fn failback_due(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let Some(home) = group.settings.home().filter(|h| *h != &cluster.settings.me) else { return false };
     // A home node that is held down after crashes reports `Fit`, but is still owed the failback.
     group.others.crashes.hold_down(home, cluster.settings.failback, cluster.deadtime(), cluster.clock.now)

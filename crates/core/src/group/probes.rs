@@ -1,6 +1,6 @@
 //! The state of the ARP probes for one group's service addresses. See probing.rs for when they are sent.
 
-use crate::question::Wire;
+use crate::question::ArpProbeResult;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -12,37 +12,37 @@ const AGAIN_LATER: Duration = Duration::from_secs(1);
 /// The delay before the next round after an inconclusive result.
 const AGAIN_USELESS: Duration = Duration::from_secs(5);
 /// The time by which the hands process may overrun a round before the request is repeated.
-const PATIENCE: Duration = Duration::from_secs(5);
+const OVERRUN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The running round of ARP probes for one group, and the latest result.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Probes {
+pub(crate) struct ArpProbeState {
     /// The start time of the running round.
     pub(crate) asked: Option<Moment>,
     /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
     /// never causes overlapping rounds.
     pub(crate) void: bool,
-    pub(crate) answer: Option<(Moment, Wire)>,
+    pub(crate) answer: Option<(Moment, ArpProbeResult)>,
     /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
     /// same.
     pub(crate) fell_silent: bool,
     /// The time at which probing began.
     pub(crate) since: Option<Moment>,
-    pub(crate) told: Option<Wire>,
+    pub(crate) told: Option<ArpProbeResult>,
 }
 
-impl Probes {
+impl ArpProbeState {
     /// Returns when the next round is due. `span` is the duration of a round.
     pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
         if let Some(asked) = self.asked {
-            return asked + span + PATIENCE;
+            return asked + span + OVERRUN_TIMEOUT;
         }
         match &self.answer {
             _ if self.fell_silent => now,
-            None | Some((_, Wire::Silent)) => now,
-            Some((at, Wire::Useless { .. })) => *at + AGAIN_USELESS,
-            Some((at, Wire::Answered { .. })) => {
+            None | Some((_, ArpProbeResult::Silent)) => now,
+            Some((at, ArpProbeResult::Useless { .. })) => *at + AGAIN_USELESS,
+            Some((at, ArpProbeResult::Answered { .. })) => {
                 let long = self.since.is_some_and(|since| now.since(since) > AGAIN_LATER * 10);
                 *at + if long { AGAIN_LATER } else { AGAIN }
             }
@@ -56,7 +56,7 @@ impl Probes {
 
     /// Discards all results, including that of the running round.
     pub(crate) fn forget(&mut self) {
-        *self = Probes { asked: self.asked, void: self.asked.is_some(), ..Probes::default() };
+        *self = ArpProbeState { asked: self.asked, void: self.asked.is_some(), ..ArpProbeState::default() };
     }
 
     /// Abandons the running round, because the hands process has exited.

@@ -5,11 +5,11 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::group::{Group, placement};
+use crate::group::{ManagedGroup, placement};
 use crate::names::GroupId;
 use crate::output::{Event, Output};
-use crate::peer::{Peer, Presence, verdict_time};
-use crate::question::{ArpTest, Known, Probing, Question, Wire};
+use crate::peer::{Peer, PeerPresence, dead_timeout};
+use crate::question::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, ArpTest, NetworkRequest};
 use crate::time::{Moment, ms};
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ fn spans(limit: Duration) -> (Duration, Duration) {
 
 /// The schedule of ARP probes for the groups of a silent peer.
 #[derive(Debug, Clone, Copy)]
-struct Rounds {
+struct ProbeSchedule {
     span: Duration,
-    first: First,
+    first: FirstRound,
 }
 
 /// The start of the first round of probes.
 #[derive(Debug, Clone, Copy)]
-enum First {
+enum FirstRound {
     /// At a fixed time: together with the host probe, or when the peer's service addresses expire.
     At(Moment),
     /// This long before the failure timeout. The second field is that timeout, if it is shorter than deadtime.
@@ -39,9 +39,9 @@ enum First {
 
 impl Cluster {
     /// Returns the group's probe mode, or `Off` if the network answers ARP from a cache, even for a dead host.
-    pub(crate) fn probing(&self, group: &Group) -> Probing {
-        let is_cached = self.media.arp_cached.iter().any(|interface| group.settings.interfaces.contains(interface));
-        if is_cached { Probing::Off } else { group.settings.probe }
+    pub(crate) fn probing(&self, group: &ManagedGroup) -> ArpProbeMode {
+        let is_cached = self.network.arp_cached.iter().any(|interface| group.settings.interfaces.contains(interface));
+        if is_cached { ArpProbeMode::Off } else { group.settings.probe }
     }
 
     pub(crate) fn arp_tested(&mut self, ArpTest { interface, node, answered_by, cached }: ArpTest) {
@@ -52,49 +52,55 @@ impl Cluster {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         peer.hardware_addresses.insert(interface.clone(), answered_by);
         if cached {
-            self.media.arp_cached.insert(interface);
+            self.network.arp_cached.insert(interface);
         } else {
-            self.media.arp_cached.remove(&interface);
+            self.network.arp_cached.remove(&interface);
         }
     }
 
     /// Returns the result of the group's ARP probes, if it is still valid.
-    pub(crate) fn wire(&self, index: usize) -> Known<'_> {
-        let Some(group) = self.groups.get(index).filter(|g| self.probing(g) != Probing::Off) else {
-            return Known::Unasked;
+    pub(crate) fn arp_result(&self, index: usize) -> ArpProbeProgress<'_> {
+        let Some(group) = self.groups.get(index).filter(|g| self.probing(g) != ArpProbeMode::Off) else {
+            return ArpProbeProgress::Unasked;
         };
-        match &group.wire.answer {
+        match &group.arp.answer {
             // An old "no reply" is not valid: a host may have taken the address since.
-            Some((at, Wire::Silent)) if self.clock.now.since(*at) > self.rounds().span => Known::Asking,
-            Some((_, wire)) => Known::Said(wire),
-            None if group.settings.probe == Probing::Warn => Known::Unasked,
-            None => Known::Asking,
+            Some((at, ArpProbeResult::Silent)) if self.clock.now.since(*at) > self.rounds().span => {
+                ArpProbeProgress::Asking
+            }
+            Some((_, wire)) => ArpProbeProgress::Said(wire),
+            None if group.settings.probe == ArpProbeMode::Warn => ArpProbeProgress::Unasked,
+            None => ArpProbeProgress::Asking,
         }
     }
 
-    fn rounds(&self) -> Rounds {
-        if let Some((since, span)) = self.judged().filter_map(|peer| self.asks_wire_from(peer)).min() {
-            return Rounds { span, first: First::At(since) };
+    fn rounds(&self) -> ProbeSchedule {
+        if let Some((since, span)) = self.judged().filter_map(|peer| self.fast_arp_schedule(peer)).min() {
+            return ProbeSchedule { span, first: FirstRound::At(since) };
         }
-        let early = self.judged().filter_map(|peer| self.early_limit(peer).ok()).map(|early| early.after).min();
+        let early = self.judged().filter_map(|peer| self.fast_timeout(peer).ok()).map(|early| early.after).min();
         let (span, before) = spans(early.unwrap_or(self.deadtime()));
-        Rounds { span, first: First::Before(before, early) }
+        ProbeSchedule { span, first: FirstRound::Before(before, early) }
     }
 
     /// Returns whether a reply to an ARP probe prevents this node from taking the group.
-    pub(crate) fn is_kept_off_by_wire(&self, index: usize) -> bool {
-        let heeds = self.groups.get(index).is_some_and(|g| g.settings.probe == Probing::On);
-        heeds && matches!(self.wire(index), Known::Said(Wire::Answered { .. }))
+    pub(crate) fn is_blocked_by_arp_reply(&self, index: usize) -> bool {
+        let heeds = self.groups.get(index).is_some_and(|g| g.settings.probe == ArpProbeMode::On);
+        heeds && matches!(self.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Answered { .. }))
     }
 
     /// Returns the time from which the group's addresses should be probed, or `None` if no probe is needed.
-    fn suspected_since(&self, index: usize, rounds: Rounds) -> Option<Moment> {
+    fn suspected_since(&self, index: usize, rounds: ProbeSchedule) -> Option<Moment> {
         let group = self.groups.get(index)?;
-        if self.asks_for_leftover(index) && group.settings.probe != Probing::Off && self.life.hands.up {
+        if self.leftover_needs_arp_probe(index)
+            && group.settings.probe != ArpProbeMode::Off
+            && self.incarnation.hands.up
+        {
             return Some(self.clock.now);
         }
         let free = group.is_free();
-        if self.probing(group) == Probing::Off || !free || !self.life.hands.up || self.clock.stalls.draining {
+        if self.probing(group) == ArpProbeMode::Off || !free || !self.incarnation.hands.up || self.clock.stalls.draining
+        {
             return None;
         }
         // Probe for a failed group too: it is retried here as soon as no peer runs it.
@@ -108,86 +114,91 @@ impl Cluster {
             return None;
         }
         // Without an open link this node cannot start the group, and its probes would look like an active node to its peer.
-        if self.media.links.values().all(|medium| !medium.open) {
+        if self.network.links.values().all(|medium| !medium.open) {
             return None;
         }
         let is_open = |peer: &Peer| {
-            peer.passes_over(group.settings.id) || !self.judges_silence() && self.is_declared_off(peer, group)
+            peer.lacks_group(group.settings.id) || !self.judges_silence() && self.is_declared_off(peer, group)
         };
-        if group.here() == ClaimState::Want && self.peers.values().any(is_open) {
+        if group.claim_state() == ClaimState::Want && self.peers.values().any(is_open) {
             return Some(self.clock.now);
         }
         self.judged().filter_map(|peer| self.suspects(peer, group, rounds)).min()
     }
 
-    fn suspects(&self, peer: &Peer, group: &Group, rounds: Rounds) -> Option<Moment> {
+    fn suspects(&self, peer: &Peer, group: &ManagedGroup, rounds: ProbeSchedule) -> Option<Moment> {
         let timing = self.settings.timing;
         let wishes = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
-        let goes_first = |other: &Peer| wishes(other) && placement::goes_first(&group.settings, self, other);
-        let doubted = || !self.counts_alone(peer);
-        match (peer.presence, verdict_time(peer, timing)) {
-            (Presence::Left, _) if group.here() == ClaimState::Want && doubted() => Some(self.clock.now),
-            (Presence::Dead(_), _) if group.here() == ClaimState::Want && !self.peers.values().any(goes_first) => {
+        let goes_first = |other: &Peer| wishes(other) && placement::has_priority(&group.settings, self, other);
+        let doubted = || !self.is_shutdown_recent(peer);
+        match (peer.presence, dead_timeout(peer, timing)) {
+            (PeerPresence::Left, _) if group.claim_state() == ClaimState::Want && doubted() => Some(self.clock.now),
+            (PeerPresence::Dead(_), _)
+                if group.claim_state() == ClaimState::Want && !self.peers.values().any(goes_first) =>
+            {
                 Some(self.clock.now)
             }
             (_, Some(limit)) if placement::is_next(group, peer, self) => Some(match rounds.first {
-                First::At(since) => since,
-                First::Before(_, None) => peer.heard.silence.reaches(limit - spans(limit).1),
-                First::Before(before, Some(early)) => peer.heard.silence.reaches(early - before),
+                FirstRound::At(since) => since,
+                FirstRound::Before(_, None) => peer.heard.silence.reaches(limit - spans(limit).1),
+                FirstRound::Before(before, Some(early)) => peer.heard.silence.reaches(early - before),
             }),
             _ => None,
         }
     }
 
     /// Starts the rounds of ARP probes that are due.
-    pub(crate) fn ask_the_wire(&mut self) {
+    pub(crate) fn start_arp_probes(&mut self) {
         let (now, rounds) = (self.clock.now, self.rounds());
         for index in 0..self.groups.len() {
             let since = self.suspected_since(index, rounds).filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else { continue };
             if since.is_none() {
                 // Let a round finish after the group has started: its result can reveal an address conflict.
-                if !group.here().runs() {
-                    group.wire.forget();
+                if !group.claim_state().runs() {
+                    group.arp.forget();
                 }
                 continue;
             }
-            group.wire.since = group.wire.since.or(Some(now));
-            if self.clock.due(group.wire.next_at(rounds.span, now)) {
-                group.wire.asked = Some(now);
-                self.outbox
-                    .push(Output::Question(Question::Probe { group: group.settings.id, span_ms: ms(rounds.span) }));
+            group.arp.since = group.arp.since.or(Some(now));
+            if self.clock.due(group.arp.next_at(rounds.span, now)) {
+                group.arp.asked = Some(now);
+                self.outbox.push(Output::Question(NetworkRequest::Probe {
+                    group: group.settings.id,
+                    span_ms: ms(rounds.span),
+                }));
             }
         }
     }
 
     /// Handles the result of a round of ARP probes.
-    pub(crate) fn probed(&mut self, group: GroupId, wire: Wire) {
+    pub(crate) fn on_arp_result(&mut self, group: GroupId, wire: ArpProbeResult) {
         let now = self.clock.now;
         let Some(index) = self.index_of(group) else { return };
         let group = &mut self.groups[index];
-        if group.wire.asked.take().is_none() || std::mem::take(&mut group.wire.void) {
+        if group.arp.asked.take().is_none() || std::mem::take(&mut group.arp.void) {
             return;
         }
-        let held = group.here().runs();
-        let was_there = matches!(group.wire.answer, Some((_, Wire::Answered { .. })));
-        let falls = wire == Wire::Silent && was_there && !held && !group.wire.fell_silent;
-        group.wire.fell_silent = falls;
+        let held = group.claim_state().runs();
+        let was_there = matches!(group.arp.answer, Some((_, ArpProbeResult::Answered { .. })));
+        let falls = wire == ArpProbeResult::Silent && was_there && !held && !group.arp.fell_silent;
+        group.arp.fell_silent = falls;
         if falls {
             return;
         }
-        let news = wire != Wire::Silent && group.wire.told.as_ref() != Some(&wire);
+        let news = wire != ArpProbeResult::Silent && group.arp.told.as_ref() != Some(&wire);
         // A reply that blocks the takeover needs no event of its own: the refusal reports it.
-        let news = news && (held || group.settings.probe == Probing::Warn || matches!(wire, Wire::Useless { .. }));
+        let news = news
+            && (held || group.settings.probe == ArpProbeMode::Warn || matches!(wire, ArpProbeResult::Useless { .. }));
         let (id, key) = (group.settings.id, group.settings.key.clone());
         if held {
-            group.wire.forget();
+            group.arp.forget();
         } else {
-            group.wire.answer = Some((now, wire.clone()));
+            group.arp.answer = Some((now, wire.clone()));
         }
         if news {
-            group.wire.told = Some(wire.clone());
-            self.tell(Event::Wire { group: id, key, wire, held });
+            group.arp.told = Some(wire.clone());
+            self.emit(Event::ArpProbe { group: id, key, wire, held });
         }
     }
 }

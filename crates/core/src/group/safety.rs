@@ -7,20 +7,20 @@ mod doubt;
 mod ground;
 mod proof;
 
-pub(crate) use doubt::Doubt;
+pub(crate) use doubt::StartBlocker;
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::group::Group;
+use crate::group::ManagedGroup;
 use crate::group::placement;
-use crate::group::reaching::{Host, Outreach};
-use crate::input::Refusal;
+use crate::group::reaching::{OutsideHostKind, ReachComparison};
+use crate::input::RejectReason;
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
-use crate::peer::{Dialect, Peer, Presence};
-use crate::question::{Known, Probing, Wire};
-use crate::status::Verdict;
+use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use crate::question::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
+use crate::status::TimeoutReason;
 use crate::time::Moment;
-use crate::vote::Rule;
+use crate::vote::QuorumRule;
 use std::time::Duration;
 
 /// Proof that a group may be started. It can only be created in this module, is not `Clone`, and is consumed by the
@@ -28,38 +28,38 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct SafeToTake {
     group: GroupId,
-    ground: Ground,
+    ground: StartEvidence,
     /// The witness or node whose vote confirms that the silent peer is down.
-    seconded: Option<String>,
+    confirmed_by: Option<String>,
 }
 
 /// The evidence that a start is safe. Later variants are more informative; the greatest over all peers is reported.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Ground {
+pub(crate) enum StartEvidence {
     /// Every peer has acknowledged our `Want` claim and does not run the group.
     Free,
     /// A peer has released all its groups and announced its shutdown.
     Left { node: NodeName },
     /// The active node stopped the group and released it to this node.
-    Released { by: NodeName, because: Because },
+    Released { by: NodeName, because: ReleaseReason },
     /// A leftover group's address never expired and no other host has it, although a peer has sent no heartbeat yet.
     NeverGone { unheard: NodeName },
     /// A peer reports that it runs no group and reaches no other voter, so a vote replaces its consent.
     Isolated { node: NodeName },
     /// The peer is silent on all links, and this node is not the isolated one.
-    TwoNodeRule { silent: NodeName, wire: Asked },
+    TwoNodeRule { silent: NodeName, wire: ArpEvidence },
     /// A direct cable to the peer has lost its signal, and the peer answers no probe.
     PowerCut { dead: NodeName, cable: LinkName },
     /// The peer's heartbeats are rejected, and no host answers for the service addresses.
-    Unread { node: NodeName, why: Refusal },
+    Unread { node: NodeName, why: RejectReason },
     /// The peer's heartbeats are rejected and no probe shows the addresses to be free, but an operator has ordered the
     /// takeover.
-    Vouched { node: NodeName, why: Refusal },
+    Vouched { node: NodeName, why: RejectReason },
 }
 
 /// The result of the ARP probes for the addresses of a silent peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Asked {
+pub(crate) enum ArpEvidence {
     /// No probe was sent, or the result is inconclusive.
     Nothing,
     /// A host answers, but the configuration says to take over anyway.
@@ -70,7 +70,7 @@ pub(crate) enum Asked {
 
 /// The reason why a peer released a group, inferred from its last heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Because {
+pub(crate) enum ReleaseReason {
     Planned,
     Leaving,
     NoCarrier,
@@ -80,27 +80,27 @@ pub(crate) enum Because {
     Led,
 }
 
-impl Because {
+impl ReleaseReason {
     fn is_planned(self) -> bool {
-        matches!(self, Because::Planned | Because::Leaving | Because::Unreached)
+        matches!(self, ReleaseReason::Planned | ReleaseReason::Leaving | ReleaseReason::Unreached)
     }
 }
 
 /// The inputs of the safety check for one group.
-struct Case<'a> {
+struct SafetyCheck<'a> {
     cluster: &'a Cluster,
-    group: &'a Group,
-    wire: Known<'a>,
+    group: &'a ManagedGroup,
+    wire: ArpProbeProgress<'a>,
     /// The result of the negotiation for this group, if the peer is a live legacy Heartbeat.
-    agreed: Option<Result<Ground, Doubt>>,
+    agreed: Option<Result<StartEvidence, StartBlocker>>,
     /// The sequence number of our first heartbeat with the current claim. Every peer must have acknowledged it.
     said: Option<Sequence>,
 }
 
-impl<'a> Case<'a> {
-    fn of(cluster: &'a Cluster, index: usize, said: Option<Sequence>) -> Case<'a> {
-        let (wire, agreed) = (cluster.wire(index), cluster.ground_old(index));
-        Case { cluster, group: &cluster.groups[index], wire, agreed, said }
+impl<'a> SafetyCheck<'a> {
+    fn of(cluster: &'a Cluster, index: usize, said: Option<Sequence>) -> SafetyCheck<'a> {
+        let (wire, agreed) = (cluster.arp_result(index), cluster.check_legacy_consent(index));
+        SafetyCheck { cluster, group: &cluster.groups[index], wire, agreed, said }
     }
 }
 
@@ -108,24 +108,26 @@ impl<'a> Case<'a> {
 ///
 /// # Errors
 /// Returns the first obstacle found. Peers are checked in the order of their names.
-pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
+pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlocker> {
     let safe = examine_nodes(cluster, index)?;
     // Check the write grant and fencing last, so that neither is requested for a start that is blocked anyway.
-    match (&safe.ground, cluster.groups[index].copy.is_some()) {
-        (_, true) => cluster.right_to_start(index)?,
-        (Ground::TwoNodeRule { silent, .. } | Ground::PowerCut { dead: silent, .. }, _) => cluster.is_fenced(silent)?,
-        (Ground::Unread { node, .. }, _) => cluster.is_fenced(node)?,
+    match (&safe.ground, cluster.groups[index].replica.is_some()) {
+        (_, true) => cluster.check_write_grant(index)?,
+        (StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. }, _) => {
+            cluster.is_fenced(silent)?
+        }
+        (StartEvidence::Unread { node, .. }, _) => cluster.is_fenced(node)?,
         _ => {}
     }
     Ok(safe)
 }
 
-fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
-    let case = Case::of(cluster, index, cluster.groups[index].wished_at());
+fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlocker> {
+    let case = SafetyCheck::of(cluster, index, cluster.groups[index].want_sequence());
     if let Some(ground) = case.released_past_a_silent_node() {
         return case.leased(ground, None);
     }
-    let mut ground = Ground::Free;
+    let mut ground = StartEvidence::Free;
     for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
         ground = ground.max(case.examine(peer)?);
     }
@@ -140,25 +142,27 @@ fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, Doubt> {
 ///
 /// # Errors
 /// Returns the first obstacle found. Peers are checked in the order of their names.
-pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) -> Result<SafeToTake, Doubt> {
-    let case = Case::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
+pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) -> Result<SafeToTake, StartBlocker> {
+    let case = SafetyCheck::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
     let id = case.group.settings.id;
-    let mut ground = Ground::Free;
+    let mut ground = StartEvidence::Free;
     for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
         let unheard = || peer.name.clone();
         let found = match (peer.presence, case.wire) {
-            (Presence::NeverHeard, _) if !waited || peer.is_blocked(id) => {
-                return Err(Doubt::NotYetHeard { node: unheard() });
+            (PeerPresence::NeverHeard, _) if !waited || peer.is_blocked(id) => {
+                return Err(StartBlocker::NotYetHeard { node: unheard() });
             }
-            (Presence::NeverHeard, Known::Said(Wire::Silent)) => Ground::NeverGone { unheard: unheard() },
-            (Presence::NeverHeard, Known::Said(Wire::Answered { address, by, serves })) => {
+            (PeerPresence::NeverHeard, ArpProbeProgress::Said(ArpProbeResult::Silent)) => {
+                StartEvidence::NeverGone { unheard: unheard() }
+            }
+            (PeerPresence::NeverHeard, ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves })) => {
                 let (address, by, serves) = (address.clone(), by.clone(), *serves);
-                return Err(Doubt::AddressAlive { silent: unheard(), unread: None, address, by, serves });
+                return Err(StartBlocker::AddressAlive { silent: unheard(), unread: None, address, by, serves });
             }
-            (Presence::NeverHeard, _) => return Err(Doubt::NotYetHeard { node: unheard() }),
+            (PeerPresence::NeverHeard, _) => return Err(StartBlocker::NotYetHeard { node: unheard() }),
             _ => match case.examine(peer)? {
                 // The peer's release belongs to an earlier start, so do not report it as the reason.
-                Ground::Released { .. } => Ground::Free,
+                StartEvidence::Released { .. } => StartEvidence::Free,
                 found => found,
             },
         };
@@ -167,9 +171,9 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
     case.conclude(ground)
 }
 
-impl Case<'_> {
+impl SafetyCheck<'_> {
     /// Adds the requirements of a quorum, if one is in force: a vote against each missing peer, and a lease.
-    fn conclude(&self, ground: Ground) -> Result<SafeToTake, Doubt> {
+    fn conclude(&self, ground: StartEvidence) -> Result<SafeToTake, StartBlocker> {
         let (cluster, mut seconded) = (self.cluster, None);
         for peer in cluster.peers.values().filter(|peer| cluster.gone_since(peer).is_some()) {
             seconded = cluster.vote_on(peer)?;
@@ -177,235 +181,237 @@ impl Case<'_> {
         self.leased(ground, seconded)
     }
 
-    fn leased(&self, ground: Ground, seconded: Option<String>) -> Result<SafeToTake, Doubt> {
-        let safe = SafeToTake { group: self.group.settings.id, ground, seconded };
-        if self.cluster.may_start() { Ok(safe) } else { Err(Doubt::AsksVoice) }
+    fn leased(&self, ground: StartEvidence, seconded: Option<String>) -> Result<SafeToTake, StartBlocker> {
+        let safe = SafeToTake { group: self.group.settings.id, ground, confirmed_by: seconded };
+        if self.cluster.may_start() { Ok(safe) } else { Err(StartBlocker::AwaitingVote) }
     }
 
     /// Allows a switchover between two of three nodes while the third is dead. That is safe because the third would
     /// need a vote from one of the two to start the group.
-    fn released_past_a_silent_node(&self) -> Option<Ground> {
+    fn released_past_a_silent_node(&self) -> Option<StartEvidence> {
         let (cluster, mut peers) = (self.cluster, self.cluster.peers.values());
-        let silent = peers.clone().find(|peer| matches!(peer.presence, Presence::Dead(_)))?;
-        let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == Rule::Majority)?;
-        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, Ground::Released { .. }));
+        let silent = peers.clone().find(|peer| matches!(peer.presence, PeerPresence::Dead(_)))?;
+        let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == QuorumRule::Majority)?;
+        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }));
         ground.filter(|_| cluster.misses_too(giver, silent) && !silent.is_blocked(self.group.settings.id))
     }
 
-    fn examine(&self, peer: &Peer) -> Result<Ground, Doubt> {
+    fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let (cluster, name) = (self.cluster, || peer.name.clone());
         // A failed stop blocks the group even after that peer goes silent, as its resources may still run. Only an
         // operator can override that.
         if peer.is_blocked(self.group.settings.id) && (peer.is_alive() || !self.group.is_ordered_here()) {
-            return Err(Doubt::Blocked { on: name(), alive: peer.is_alive() });
+            return Err(StartBlocker::Blocked { on: name(), alive: peer.is_alive() });
         }
         match peer.presence {
-            Presence::NeverHeard => return Err(Doubt::NotYetHeard { node: name() }),
-            Presence::Alive { .. } if cluster.isolated_since(peer).is_some() => {
-                return Ok(Ground::Isolated { node: name() });
+            PeerPresence::NeverHeard => return Err(StartBlocker::NotYetHeard { node: name() }),
+            PeerPresence::Alive { .. } if cluster.isolated_since(peer).is_some() => {
+                return Ok(StartEvidence::Isolated { node: name() });
             }
-            Presence::Alive { .. } => return self.examine_living(peer),
-            Presence::Left | Presence::Dead(_) => {}
+            PeerPresence::Alive { .. } => return self.check_live_peer(peer),
+            PeerPresence::Left | PeerPresence::Dead(_) => {}
         }
         // The peer may have come back while this node was stalled. Wait one deadtime for its heartbeats.
         if cluster.clock.stalls.just_woken(cluster.deadtime(), &cluster.clock) {
-            return Err(Doubt::NotHeardSinceStall { of: name() });
+            return Err(StartBlocker::NotHeardSinceStall { of: name() });
         }
-        let left = peer.presence == Presence::Left;
+        let left = peer.presence == PeerPresence::Left;
         let several = !cluster.judges_silence() && !cluster.is_declared_off(peer, self.group);
         // In a pair, trust only a recent shutdown notice: the peer may since have restarted unnoticed and taken the
         // group.
-        if left && (!cluster.settings.is_pair() || cluster.counts_alone(peer)) {
-            return Ok(Ground::Left { node: name() });
+        if left && (!cluster.settings.is_pair() || cluster.is_shutdown_recent(peer)) {
+            return Ok(StartEvidence::Left { node: name() });
         }
         if several {
-            return Err(Doubt::NeedsLease { silent: name() });
+            return Err(StartBlocker::NeedsLease { silent: name() });
         }
         // Silence proves nothing unless one of our links has been up for a full deadtime: the peer may have returned
         // while this node was cut off. A host probe that shows the peer to be down makes that wait unnecessary.
         let tells = cluster.is_shown_down(peer);
         let long = if tells { Duration::ZERO } else { cluster.deadtime() };
-        if !cluster.media.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
-            return Err(Doubt::Isolated { silent: name() });
+        if !cluster.network.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
+            return Err(StartBlocker::Isolated { silent: name() });
         }
         if cluster.port_blocked_until(peer).is_some() && !self.group.is_ordered_here() {
-            return Err(Doubt::PortBlocked { silent: name() });
+            return Err(StartBlocker::PortBlocked { silent: name() });
         }
         let whole = if peer.is_down() { cluster.deadtime() } else { Duration::ZERO };
-        let waits = peer.heard.silence.reaches(whole).max(cluster.media.awaited_since + cluster.patience());
+        let waits = peer.heard.silence.reaches(whole).max(cluster.network.awaited_since + cluster.max_heartbeat_gap());
         if !tells && !cluster.clock.due(waits) {
-            return Err(Doubt::JustReconnected { silent: name() });
+            return Err(StartBlocker::JustReconnected { silent: name() });
         }
-        let ground = self.examine_wire(peer)?;
-        Ok(if left && cluster.unread(peer).is_none() { Ground::Left { node: name() } } else { ground })
+        let ground = self.check_arp_probe(peer)?;
+        Ok(if left && cluster.rejection(peer).is_none() { StartEvidence::Left { node: name() } } else { ground })
     }
 
-    fn heeds_wire(&self) -> bool {
-        self.group.settings.probe == Probing::On
+    fn obeys_arp_probe(&self) -> bool {
+        self.group.settings.probe == ArpProbeMode::On
     }
 
     /// Checks the ARP probes. Missing heartbeats are not enough, because a live host may still have the service
     /// addresses.
-    fn examine_wire(&self, peer: &Peer) -> Result<Ground, Doubt> {
-        let (silent, unread) = (peer.name.clone(), self.cluster.unread(peer));
+    fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
+        let (silent, unread) = (peer.name.clone(), self.cluster.rejection(peer));
         let wire = match self.wire {
             // A node without quorum sends no probe, so the missing vote is what it waits for.
-            Known::Asking if self.cluster.lacks_quorum() => {
-                return Err(self.cluster.vote_refused().unwrap_or(Doubt::AsksWire));
+            ArpProbeProgress::Asking if self.cluster.lacks_quorum() => {
+                return Err(self.cluster.vote_refused().unwrap_or(StartBlocker::AwaitingArpProbe));
             }
-            Known::Asking => return Err(Doubt::AsksWire),
-            Known::Said(Wire::Answered { address, by, serves }) if self.heeds_wire() => {
+            ArpProbeProgress::Asking => return Err(StartBlocker::AwaitingArpProbe),
+            ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) if self.obeys_arp_probe() => {
                 let (address, by, serves) = (address.clone(), by.clone(), *serves);
-                return Err(Doubt::AddressAlive { silent, unread, address, by, serves });
+                return Err(StartBlocker::AddressAlive { silent, unread, address, by, serves });
             }
-            Known::Said(Wire::Answered { .. }) => Asked::Unheeded,
-            Known::Said(Wire::Silent) => Asked::Silent,
-            Known::Said(Wire::Useless { .. }) | Known::Unasked => Asked::Nothing,
+            ArpProbeProgress::Said(ArpProbeResult::Answered { .. }) => ArpEvidence::Unheeded,
+            ArpProbeProgress::Said(ArpProbeResult::Silent) => ArpEvidence::Silent,
+            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => ArpEvidence::Nothing,
         };
         let down = self.cluster.is_shown_down(peer);
-        let cut = peer.links.cut.as_ref().filter(|_| down && peer.is_dead_by(Verdict::Powerless));
+        let cut = peer.links.carrier_loss.as_ref().filter(|_| down && peer.is_dead_by(TimeoutReason::Powerless));
         if cut.is_none() && !self.group.is_ordered_here() {
-            self.examine_stay(peer, wire)?;
+            self.check_maintenance_addresses(peer, wire)?;
         }
         match unread {
-            None if down && self.waits_for_silence(peer) => Err(Doubt::TakenOnce { silent }),
+            None if down && self.waits_for_silence(peer) => Err(StartBlocker::DataNeedsDeadtime { silent }),
             None => Ok(match cut {
-                Some(cut) => Ground::PowerCut { dead: silent, cable: cut.link.clone() },
-                None => Ground::TwoNodeRule { silent, wire },
+                Some(cut) => StartEvidence::PowerCut { dead: silent, cable: cut.link.clone() },
+                None => StartEvidence::TwoNodeRule { silent, wire },
             }),
-            Some(why) if wire == Asked::Silent => Ok(Ground::Unread { node: silent, why }),
-            Some(why) if self.group.is_ordered_here() => Ok(Ground::Vouched { node: silent, why }),
-            Some(why) => Err(Doubt::Unread { node: silent, why }),
+            Some(why) if wire == ArpEvidence::Silent => Ok(StartEvidence::Unread { node: silent, why }),
+            Some(why) if self.group.is_ordered_here() => Ok(StartEvidence::Vouched { node: silent, why }),
+            Some(why) => Err(StartBlocker::Unread { node: silent, why }),
         }
     }
 
     /// Checks that maintenance does not keep the addresses up on a silent peer. They last until the end time that the
     /// peer last knew, even without its daemon.
-    fn examine_stay(&self, peer: &Peer, wire: Asked) -> Result<(), Doubt> {
+    fn check_maintenance_addresses(&self, peer: &Peer, wire: ArpEvidence) -> Result<(), StartBlocker> {
         let (cluster, silent) = (self.cluster, || peer.name.clone());
         // If the peer followed the current maintenance record, that record's end applies instead of an earlier
         // record's.
-        let (knew, known) = (cluster.stays_no_longer(peer), self.group.others.stays);
+        let (knew, known) = (cluster.has_no_stale_maintenance(peer), self.group.others.stays);
         let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
         // A peer that shut down cleanly has removed its addresses.
-        let left = peer.presence == Presence::Left;
+        let left = peer.presence == PeerPresence::Left;
         if left || stays == Moment::default() || cluster.clock.due(stays + cluster.deadtime()) {
             return Ok(());
         }
         if cluster.clock.due(stays) {
-            return Err(Doubt::JustMaintained { silent: silent() });
+            return Err(StartBlocker::JustMaintained { silent: silent() });
         }
-        if knew || wire == Asked::Silent { Ok(()) } else { Err(Doubt::MayHaveStayed { silent: silent() }) }
+        if knew || wire == ArpEvidence::Silent { Ok(()) } else { Err(StartBlocker::MayHaveStayed { silent: silent() }) }
     }
 
     /// Returns whether a group with data must still wait for deadtime. Two writers would corrupt a disk, so fast
     /// failure detection alone is not trusted.
     fn waits_for_silence(&self, peer: &Peer) -> bool {
         let cluster = self.cluster;
-        self.group.settings.once && !cluster.clock.due(peer.heard.silence.reaches(cluster.deadtime()))
+        self.group.settings.has_data && !cluster.clock.due(peer.heard.silence.reaches(cluster.deadtime()))
     }
 
     /// Checks a live peer. It must have released the group to us, or have acknowledged our `Want` while not running the
     /// group. The peer needs the same confirmation from us, so two nodes cannot start the group at once.
-    fn examine_living(&self, peer: &Peer) -> Result<Ground, Doubt> {
+    fn check_live_peer(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let (cluster, name, id) = (self.cluster, || peer.name.clone(), self.group.settings.id);
-        if peer.life.beat.is_none() {
-            return match (peer.life.dialect, &self.agreed) {
-                (Dialect::Heartbeat, Some(agreed)) => agreed.clone(),
-                (Dialect::Heartbeat, None) => Err(Doubt::SpeaksNoClaims { node: name() }),
-                _ => Err(Doubt::NotConfirmed { by: name() }),
+        if peer.incarnation.beat.is_none() {
+            return match (peer.incarnation.protocol, &self.agreed) {
+                (PeerProtocol::Heartbeat, Some(agreed)) => agreed.clone(),
+                (PeerProtocol::Heartbeat, None) => Err(StartBlocker::LegacyPeer { node: name() }),
+                _ => Err(StartBlocker::NotConfirmed { by: name() }),
             };
         }
         let claim = peer.claim(id);
         match claim.map(|c| c.state) {
-            Some(state) if state.is_held() => return Err(Doubt::Held { by: name() }),
-            Some(ClaimState::Want) if placement::goes_first(&self.group.settings, cluster, peer) => {
-                return Err(Doubt::WishedBy { by: name() });
+            Some(state) if state.is_held() => return Err(StartBlocker::Held { by: name() }),
+            Some(ClaimState::Want) if placement::has_priority(&self.group.settings, cluster, peer) => {
+                return Err(StartBlocker::WantedBy { by: name() });
             }
             _ => {}
         }
         // The peer seems to have restarted. Its new incarnation is not accepted yet, and may have found the group
         // running.
-        if peer.speaks_anew() {
-            return Err(Doubt::NotConfirmed { by: name() });
+        if peer.has_pending_incarnation() {
+            return Err(StartBlocker::NotConfirmed { by: name() });
         }
         // Our first message since the last stall or isolation. A peer's claim is out of date unless it acknowledges
         // that message.
         let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.rejoined());
         let me = Some(&cluster.settings.me);
         // A peer that misses our heartbeats may have declared us dead and started the group itself.
-        let hears_us = !peer.life.lags;
-        let proven = hears_us && peer.life.proof.given;
+        let hears_us = !peer.incarnation.lags;
+        let proven = hears_us && peer.incarnation.proof.given;
         if let Some(claim) = claim.filter(|c| proven && c.state == ClaimState::Idle && c.to.as_ref() == me)
             && self.group.epochs.given.is_none_or(|given| claim.epoch > given)
         {
             // The peer may have taken the group back during our stall, and the heartbeat that reported this may be
             // lost.
-            if woke_at.is_some_and(|at| !cluster.has_reached(peer, at)) {
-                return Err(Doubt::NotHeardSinceStall { of: name() });
+            if woke_at.is_some_and(|at| !cluster.has_acknowledged(peer, at)) {
+                return Err(StartBlocker::NotHeardSinceStall { of: name() });
             }
-            let because = because(peer, claim.fitness, self.group, cluster);
-            return Ok(Ground::Released { by: name(), because });
+            let because = release_reason(peer, claim.fitness, self.group, cluster);
+            return Ok(StartEvidence::Released { by: name(), because });
         }
         // An acknowledgement from before a stall is not enough: the peer forgets our `Want` when it declares us dead.
         let said = self.said.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
-        match hears_us && said.is_some_and(|at| cluster.has_reached(peer, at)) {
-            false => Err(Doubt::NotConfirmed { by: name() }),
-            true if peer.passes_over(id) => self.examine_other_names(peer),
-            true => Ok(Ground::Free),
+        match hears_us && said.is_some_and(|at| cluster.has_acknowledged(peer, at)) {
+            false => Err(StartBlocker::NotConfirmed { by: name() }),
+            true if peer.lacks_group(id) => self.examine_other_names(peer),
+            true => Ok(StartEvidence::Free),
         }
     }
 
     /// Checks that a peer without a claim for this group does not run it under another name.
-    fn examine_other_names(&self, peer: &Peer) -> Result<Ground, Doubt> {
-        let other = |answers| Err(Doubt::OtherName { node: peer.name.clone(), answers });
+    fn examine_other_names(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
+        let other = |answers| Err(StartBlocker::OtherName { node: peer.name.clone(), answers });
         let unknown = |held| self.cluster.index_of(held).is_none();
         match self.wire {
-            Known::Asking => Err(Doubt::AsksWire),
-            Known::Said(Wire::Answered { address, by, .. }) if self.heeds_wire() => {
+            ArpProbeProgress::Asking => Err(StartBlocker::AwaitingArpProbe),
+            ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, .. }) if self.obeys_arp_probe() => {
                 other(Some((address.clone(), by.clone())))
             }
-            Known::Said(Wire::Silent | Wire::Answered { .. }) => Ok(Ground::Free),
-            Known::Said(Wire::Useless { .. }) | Known::Unasked
+            ArpProbeProgress::Said(ArpProbeResult::Silent | ArpProbeResult::Answered { .. }) => Ok(StartEvidence::Free),
+            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked
                 if !self.group.is_ordered_here() && peer.holds_any(unknown) =>
             {
                 other(None)
             }
-            Known::Said(Wire::Useless { .. }) | Known::Unasked => Ok(Ground::Free),
+            ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => {
+                Ok(StartEvidence::Free)
+            }
         }
     }
 }
 
 impl Cluster {
     /// Returns why the peer's heartbeats are being rejected, if they are. Such a peer is presumed to be alive.
-    fn unread(&self, peer: &Peer) -> Option<Refusal> {
-        peer.speaks_unread(self.deadtime(), &self.clock)
+    fn rejection(&self, peer: &Peer) -> Option<RejectReason> {
+        peer.ongoing_rejection(self.deadtime(), &self.clock)
     }
 
     /// Returns whether an operator has declared this silent peer powered off, with `takeover --now`.
-    pub(crate) fn is_declared_off(&self, peer: &Peer, group: &Group) -> bool {
+    pub(crate) fn is_declared_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
         peer.is_gone() && peer.fencing.is_off() && group.is_ordered_here()
     }
 
     /// Returns whether the peer's shutdown notice is recent enough to be trusted without further evidence.
-    pub(crate) fn counts_alone(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_shutdown_recent(&self, peer: &Peer) -> bool {
         let lately = peer.heard.last.is_some_and(|at| self.clock.now.since(at) < self.deadtime());
-        lately && self.unread(peer).is_none()
+        lately && self.rejection(peer).is_none()
     }
 }
 
-fn because(peer: &Peer, fitness: Fitness, group: &Group, cluster: &Cluster) -> Because {
-    let behind = cluster.outreach(peer, group).filter(|outreach| outreach.ours > outreach.theirs);
+fn release_reason(peer: &Peer, fitness: Fitness, group: &ManagedGroup, cluster: &Cluster) -> ReleaseReason {
+    let behind = cluster.compare_reach(peer, group).filter(|outreach| outreach.ours > outreach.theirs);
     match fitness {
-        _ if peer.is_leaving() => Because::Leaving,
-        Fitness::NoCarrier => Because::NoCarrier,
-        Fitness::Failed => Because::Failed,
-        Fitness::Unable if group.settings.follows => Because::Led,
-        Fitness::Unable => Because::Planned,
+        _ if peer.is_leaving() => ReleaseReason::Leaving,
+        Fitness::NoCarrier => ReleaseReason::NoCarrier,
+        Fitness::Failed => ReleaseReason::Failed,
+        Fitness::Unable if group.settings.follows => ReleaseReason::Led,
+        Fitness::Unable => ReleaseReason::Planned,
         Fitness::Fit => match behind {
-            None => Because::Planned,
-            Some(Outreach { of: Host::Pings, .. }) => Because::Unreached,
-            Some(_) => Because::CutOff,
+            None => ReleaseReason::Planned,
+            Some(ReachComparison { of: OutsideHostKind::Pings, .. }) => ReleaseReason::Unreached,
+            Some(_) => ReleaseReason::CutOff,
         },
     }
 }

@@ -2,37 +2,37 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::command::Command::{Cleanup, EndMaintenance};
-use crate::group::placement::{self, Keep, Reach};
+use crate::command::SuggestedCommand::{Cleanup, EndMaintenance};
+use crate::group::placement::{self, ActivePlacement, StandbyPlacement};
 use crate::group::safety;
-use crate::group::{Hold, Move};
-use crate::job::{JobId, JobKind, Outcome};
+use crate::group::{ActiveGroup, StopReason};
+use crate::job::{JobId, JobKind, JobOutcome};
 use crate::message::NodeState;
 use crate::names::GroupId;
 use crate::node::unable;
 use crate::output::{Event, GroupChange};
-use crate::peer::{Dialect, Peer, Presence};
+use crate::peer::{Peer, PeerPresence, PeerProtocol};
 
 /// Maximum number of transitions of one group per input. A few are normal (want, then start); more would be a loop.
 const STEPS_MAX: usize = 4;
 
 impl Cluster {
-    pub(crate) fn settle_groups(&mut self) {
+    pub(crate) fn reconcile_groups(&mut self) {
         for index in 0..self.groups.len() {
             self.watch_home(index);
             self.age_failures(index);
             self.watch_reach(index);
-            self.look_at_ailing(index);
-            self.settle_warm(index);
+            self.recheck_deferred_failure(index);
+            self.reconcile_warm(index);
             for _ in 0..STEPS_MAX {
-                if !self.settle_group(index) {
+                if !self.reconcile_group(index) {
                     break;
                 }
             }
         }
     }
 
-    pub(crate) fn job_done(&mut self, id: JobId, group: GroupId, outcome: Outcome) {
+    pub(crate) fn job_done(&mut self, id: JobId, group: GroupId, outcome: JobOutcome) {
         let Some(index) = self.index_of(group) else { return };
         // Stop a suspended group first: an inspection would report its addresses as missing, and cause them to be
         // added.
@@ -42,7 +42,7 @@ impl Cluster {
         let successor = placement::successor(&self.groups[index], self);
         let (untouched, now) = (self.is_maintained(group), self.clock.now);
         let step = self.groups[index].done(id, outcome, successor, untouched, now);
-        self.carry_out(index, step);
+        self.apply_step(index, step);
     }
 
     /// Returns whether this node can run the group, and if not, why.
@@ -53,7 +53,7 @@ impl Cluster {
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
             None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
-            None if self.is_outdated(index) || group.is_free() && self.is_half_deaf() => Fitness::Unable,
+            None if self.is_replica_stale(index) || group.is_free() && self.is_partly_partitioned() => Fitness::Unable,
             None if self.switchover_blocker(index).is_some() => Fitness::Unable,
             None => Fitness::Fit,
         }
@@ -63,10 +63,10 @@ impl Cluster {
     /// included.
     pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
         let group = self.groups.get(index)?;
-        let uncabled = || group.settings.interfaces.iter().any(|interface| self.media.is_uncabled(interface));
-        match self.life.hands.up && !self.life.is_leaving() {
+        let uncabled = || group.settings.interfaces.iter().any(|interface| self.network.lacks_carrier(interface));
+        match self.incarnation.hands.up && !self.incarnation.is_leaving() {
             false => Some(Fitness::Unable),
-            true => (group.lacks.is_some() || uncabled()).then_some(Fitness::NoCarrier),
+            true => (group.missing_interface.is_some() || uncabled()).then_some(Fitness::NoCarrier),
         }
     }
 
@@ -74,14 +74,14 @@ impl Cluster {
     ///
     /// This also reports `Unable` if a third node would block the start, because a group released to this node would
     /// then run nowhere.
-    pub(crate) fn fitness_for_others(&self, index: usize) -> Fitness {
+    pub(crate) fn announced_fitness(&self, index: usize) -> Fitness {
         let (fitness, id) = (self.fitness(index), self.groups[index].settings.id);
         let keeps = |peer: &Peer| match peer.presence {
-            Presence::Left => false,
-            Presence::Alive { .. } => peer.is_old() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
+            PeerPresence::Left => false,
+            PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
             _ if self.is_newcomer(peer) => false,
-            Presence::NeverHeard => true,
-            Presence::Dead(_) => !self.judges_silence(),
+            PeerPresence::NeverHeard => true,
+            PeerPresence::Dead(_) => !self.judges_silence(),
         };
         let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
         let is_kept = self.is_isolated() || held && self.peers.values().any(keeps);
@@ -99,57 +99,62 @@ impl Cluster {
         // Do not fail back to a home node that reaches fewer outside hosts: it would only return the group.
         let home = group.settings.home().and_then(|h| self.peers.get(h));
         let behind =
-            home.is_some_and(|p| self.outreach(p, group).is_some_and(|outreach| outreach.theirs < outreach.ours));
+            home.is_some_and(|p| self.compare_reach(p, group).is_some_and(|outreach| outreach.theirs < outreach.ours));
         let group = &mut self.groups[index];
         if behind {
-            group.reach.goes_on(deadtime, now);
+            group.reach.extend_backoff(deadtime, now);
         }
         let fit = home.is_some_and(|p| p.would_take(id) && !behind);
         group.others.home_fit_since = if fit { group.others.home_fit_since.or(Some(now)) } else { None };
     }
 
     /// Makes at most one transition of a group. Returns true if it made one.
-    fn settle_group(&mut self, index: usize) -> bool {
-        match self.groups[index].here() {
-            ClaimState::Running | ClaimState::Starting => self.settle_held(index),
-            ClaimState::Idle | ClaimState::Want => self.settle_free(index),
+    fn reconcile_group(&mut self, index: usize) -> bool {
+        match self.groups[index].claim_state() {
+            ClaimState::Running | ClaimState::Starting => self.reconcile_active(index),
+            ClaimState::Idle | ClaimState::Want => self.reconcile_standby(index),
             ClaimState::Stopping => {
-                self.settle_addresses(index);
-                self.settle_leftover(index)
+                self.reconcile_addresses(index);
+                self.reconcile_leftover(index)
             }
             ClaimState::Blocked => false,
         }
     }
 
-    fn settle_held(&mut self, index: usize) -> bool {
-        if !self.life.hands.up {
+    fn reconcile_active(&mut self, index: usize) -> bool {
+        if !self.incarnation.hands.up {
             return false;
         }
         let fitness = self.fitness(index);
         self.watch_carrier(index, fitness);
         let is_undecided = self.contest(index, fitness);
         let decision = {
-            let old = self.old_peer().map(|_| self.keep_old(index));
-            let overruled = self.is_overruled(index).then_some(Keep::Go { reason: Move::Outdated, to: None });
-            let decided = overruled.or(old).or(is_undecided.then_some(Keep::Stay));
-            decided.unwrap_or_else(|| placement::keep(&self.groups[index], fitness, self))
+            let old = self.legacy_peer().map(|_| self.keep_with_legacy_peer(index));
+            let overruled =
+                self.peer_has_grant(index).then_some(ActivePlacement::Go { reason: StopReason::Outdated, to: None });
+            let decided = overruled.or(old).or(is_undecided.then_some(ActivePlacement::Stay));
+            decided.unwrap_or_else(|| placement::place_active(&self.groups[index], fitness, self))
         };
-        let decision = self.note_rival(index, decision);
-        let decision = self.settle_suspension(index, fitness, decision);
-        self.note_sleeper(index);
+        let decision = self.track_conflict(index, decision);
+        let decision = self.reconcile_suspension(index, fitness, decision);
+        self.track_resumed_peer(index);
         match decision {
-            Keep::Stay => false,
+            ActivePlacement::Stay => false,
             // Postpone a switchover until the restarted target's new incarnation is accepted.
-            Keep::Go { reason, to: Some(to) } if reason.is_planned() && self.begins_anew(&to) => false,
-            Keep::Go { reason, to } => {
+            ActivePlacement::Go { reason, to: Some(to) }
+                if reason.is_planned() && self.has_pending_incarnation(&to) =>
+            {
+                false
+            }
+            ActivePlacement::Go { reason, to } => {
                 let (now, deadtime) = (self.clock.now, self.deadtime());
-                if matches!(reason, Move::Unreached { .. } | Move::CutOff) {
+                if matches!(reason, StopReason::FewerPings { .. } | StopReason::CutOff) {
                     self.groups[index].reach.note_move(deadtime, now);
                 }
-                let facts = self.facts_of_stopping(index);
+                let facts = self.stop_decision(index);
                 let step = self.groups[index].release(&reason, to, now);
-                self.groups[index].account.decision = facts;
-                self.carry_out(index, step);
+                self.groups[index].explanation.decision = facts;
+                self.apply_step(index, step);
                 true
             }
         }
@@ -157,63 +162,70 @@ impl Cluster {
 
     /// Announces the addresses again when a peer that was wrongly declared dead resumes and releases the group:
     /// neighbours may have cached its MAC address. See conflict.rs for a peer that still claims the group.
-    fn note_sleeper(&mut self, index: usize) {
+    fn track_resumed_peer(&mut self, index: usize) {
         let group = &self.groups[index];
-        let Some(Hold { taken_from: Some((name, generation)), rival, .. }) = group.hold() else { return };
+        let Some(ActiveGroup { taken_from: Some((name, generation)), conflicting_peer: rival, .. }) = group.hold()
+        else {
+            return;
+        };
         let peer = self.peers.get(name).filter(|p| {
-            let same = generation.is_none() || p.life.generation == *generation;
+            let same = generation.is_none() || p.incarnation.generation == *generation;
             same && rival.is_none()
         });
         // The resumed peer may shut down straight away.
-        let gone = |p: &Peer| p.presence == Presence::Left;
+        let gone = |p: &Peer| p.presence == PeerPresence::Left;
         let over = peer.is_none_or(|p| gone(p) || p.is_alive() && !p.holds(group.settings.id));
         let announces = peer.is_some() && !group.is_suspended();
         if over && let Some(hold) = self.groups[index].hold_mut() {
             hold.taken_from = None;
         }
         if over && announces {
-            self.carry_out(index, crate::group::Step::job(JobKind::Announce));
+            self.apply_step(index, crate::group::GroupStep::job(JobKind::Announce));
         }
     }
 
-    fn settle_free(&mut self, index: usize) -> bool {
+    fn reconcile_standby(&mut self, index: usize) -> bool {
         let fitness = self.fitness(index);
         let now = self.clock.now;
-        if placement::word_is_void(&self.groups[index], fitness, self) {
-            self.groups[index].withdraw_word();
-            self.voice.speak_now();
+        if placement::is_release_obsolete(&self.groups[index], fitness, self) {
+            self.groups[index].revoke_release();
+            self.sender.send_now();
         }
-        let decision = match self.old_peer() {
-            Some(_) => self.reach_old(index, fitness),
-            None => placement::reach(&self.groups[index], fitness, self),
+        let decision = match self.legacy_peer() {
+            Some(_) => self.acquire_with_legacy_peer(index, fitness),
+            None => placement::place_standby(&self.groups[index], fitness, self),
         };
         let left_alone = self.is_maintained(self.groups[index].settings.id);
         let (decision, held_back) = match decision {
-            wish @ Reach::Wish { .. } if left_alone => (Reach::Leave, wish != Reach::Leave && self.knows_everybody()),
+            wish @ StandbyPlacement::Want { .. } if left_alone => {
+                (StandbyPlacement::Leave, wish != StandbyPlacement::Leave && self.knows_all_peer_claims())
+            }
             decision => (decision, false),
         };
         let group = &mut self.groups[index];
         match decision {
-            Reach::Leave if group.here() == ClaimState::Want => {
+            StandbyPlacement::Leave if group.claim_state() == ClaimState::Want => {
                 group.withdraw(now);
-                self.voice.speak_now();
+                self.sender.send_now();
                 true
             }
-            Reach::Leave => {
+            StandbyPlacement::Leave => {
                 let because = || format!("failover is paused during maintenance (to end it: {EndMaintenance})");
                 match held_back.then(because).or_else(|| self.why_not_here(index, fitness)) {
-                    Some(why) => self.tell_refusal(index, why),
-                    None => self.groups[index].account.refusal = None,
+                    Some(why) => self.log_refusal(index, why),
+                    None => self.groups[index].explanation.refusal = None,
                 }
                 false
             }
-            Reach::Wish { of } if group.here() != ClaimState::Want || group.state.to() != of.as_ref() => {
-                group.wish(of, now);
-                self.voice.speak_now();
+            StandbyPlacement::Want { of }
+                if group.claim_state() != ClaimState::Want || group.state.to() != of.as_ref() =>
+            {
+                group.want(of, now);
+                self.sender.send_now();
                 true
             }
-            Reach::Wish { of: Some(_) } => false,
-            Reach::Wish { of: None } => self.try_to_take(index),
+            StandbyPlacement::Want { of: Some(_) } => false,
+            StandbyPlacement::Want { of: None } => self.try_to_take(index),
         }
     }
 
@@ -238,19 +250,19 @@ impl Cluster {
                 let silent = proof
                     .silent()
                     .and_then(|node| self.peers.get(node))
-                    .filter(|p| p.life.dialect != Dialect::Heartbeat);
-                let silent = silent.map(|p| (p.name.clone(), p.life.generation));
-                let facts = self.facts_of_taking(index, &proof);
-                let hold = Hold { due_home: due && !sent, taken_from: silent, ..Hold::default() };
+                    .filter(|p| p.incarnation.protocol != PeerProtocol::Heartbeat);
+                let silent = silent.map(|p| (p.name.clone(), p.incarnation.generation));
+                let facts = self.start_decision(index, &proof);
+                let hold = ActiveGroup { failback_pending: due && !sent, taken_from: silent, ..ActiveGroup::default() };
                 let step = self.groups[index].take(proof, highest, hold, now);
-                self.groups[index].account.decision = facts;
-                self.carry_out(index, step);
+                self.groups[index].explanation.decision = facts;
+                self.apply_step(index, step);
                 self.forget_unstopped(id);
                 true
             }
             Err(doubt) => {
-                if !doubt.is_passing() {
-                    self.tell_refusal(index, doubt.to_string());
+                if !doubt.is_transient() {
+                    self.log_refusal(index, doubt.to_string());
                 }
                 false
             }
@@ -260,10 +272,10 @@ impl Cluster {
     /// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
     /// transient.
     fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
-        let awaits = self.groups[index].awaits_lead().or_else(|| self.why_outdated(index));
+        let awaits = self.groups[index].awaits_lead().or_else(|| self.why_replica_is_stale(index));
         let own = match fitness {
             Fitness::NoCarrier => self.groups[index]
-                .lacks
+                .missing_interface
                 .as_deref()
                 .unwrap_or("no carrier on the interface of its service address on this node"),
             Fitness::Failed => {
@@ -272,23 +284,24 @@ impl Cluster {
             Fitness::Unable => awaits.as_deref()?,
             Fitness::Fit => return None,
         };
-        let alone =
-            self.life.state == NodeState::Active && !self.clock.stalls.draining && self.is_nobody_else_able(index);
+        let alone = self.incarnation.state == NodeState::Active
+            && !self.clock.stalls.draining
+            && self.is_nobody_else_able(index);
         let listed = self.groups[index].settings.rank(&self.settings.me).is_some();
         let there = || unable::why_not_there(self, index);
         // The message about a stale replica ends with a command, so it must come last.
-        let outdated = fitness == Fitness::Unable && self.is_outdated(index);
-        (alone && listed && !self.life.is_leaving())
+        let outdated = fitness == Fitness::Unable && self.is_replica_stale(index);
+        (alone && listed && !self.incarnation.is_leaving())
             .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
     }
 
-    fn tell_refusal(&mut self, index: usize, why: String) {
+    fn log_refusal(&mut self, index: usize, why: String) {
         let (group, now) = (&mut self.groups[index], self.clock.now);
-        if group.account.refusal.replace(why.clone()).as_ref() != Some(&why)
-            && group.account.told.is_news(why.clone(), now)
+        if group.explanation.refusal.replace(why.clone()).as_ref() != Some(&why)
+            && group.explanation.told.should_report(why.clone(), now)
         {
             let (group, key) = (group.settings.id, group.settings.key.clone());
-            self.tell(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
+            self.emit(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::beat::ClaimState;
 use crate::cause::GroupCause;
-use crate::job::{JobKind, Warmth};
+use crate::job::{JobKind, WarmState};
 use crate::names::{Generation, NodeName, Sequence};
 use crate::output::GroupChange;
 use crate::time::Moment;
@@ -26,13 +26,14 @@ use std::time::Duration;
 ///
 /// (*) needs a `SafeToTake`. A start that cannot be undone leads to `Blocked` too.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum State {
+pub(crate) enum GroupState {
     /// The group has not been inspected yet. Resources may still be running, so it must not be reported as idle.
-    Unlooked,
+    #[serde(rename = "Unlooked")]
+    Uninspected,
     /// The previous daemon left the group running. Whether to keep it is not decided yet.
-    Found(Leftover),
+    Found(LeftoverState),
     /// The group is stopped on this node.
-    Idle(Gift),
+    Idle(GroupRelease),
     /// The group is stopped, and will be started as soon as every peer agrees.
     Want {
         /// The active node that is asked to release the group.
@@ -40,9 +41,9 @@ pub(crate) enum State {
         /// The sequence number of the first heartbeat that announced this state.
         said: Option<Sequence>,
     },
-    Held(Hold),
+    Held(ActiveGroup),
     Stopping {
-        gift: Gift,
+        gift: GroupRelease,
         /// True for an orderly stop, which keeps the addresses until the services have stopped. False if a peer may
         /// already have the addresses.
         in_order: bool,
@@ -53,39 +54,44 @@ pub(crate) enum State {
 
 /// The release of a group by this node, complete or in progress.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Gift {
+pub(crate) struct GroupRelease {
     /// The node that should take the group.
     pub(crate) to: Option<NodeName>,
     /// The group was released because of carrier loss. The carrier may return before a peer takes over.
-    pub(crate) uncabled: bool,
+    #[serde(rename = "uncabled")]
+    pub(crate) no_carrier: bool,
 }
 
 /// The state of a group that is starting or running on this node.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Hold {
+pub(crate) struct ActiveGroup {
     /// All resources have started.
     pub(crate) up: bool,
     /// The group runs here because its home node could not run it, so it fails back when that node recovers.
-    pub(crate) due_home: bool,
+    #[serde(rename = "due_home")]
+    pub(crate) failback_pending: bool,
     /// Set while the interface of a service address has no carrier.
-    pub(crate) uncabled: Option<Uncabled>,
+    #[serde(rename = "uncabled")]
+    pub(crate) carrier_loss: Option<ServiceCarrierLoss>,
     /// A peer that runs the group at the same time.
-    pub(crate) rival: Option<NodeName>,
+    #[serde(rename = "rival")]
+    pub(crate) conflicting_peer: Option<NodeName>,
     /// The silent peer that the group was taken from. It may only be stalled, and still have the addresses.
     pub(crate) taken_from: Option<(NodeName, Option<Generation>)>,
     /// Set if a resource has failed and is not restarted because of maintenance.
     #[serde(default)]
-    pub(crate) ailing: Option<Ailing>,
+    #[serde(rename = "ailing")]
+    pub(crate) deferred_failure: Option<DeferredFailure>,
     /// The progress of a split brain. Set only for groups whose failover can be cancelled.
     #[serde(default)]
-    pub(crate) conflict: Option<Conflict>,
+    pub(crate) conflict: Option<GroupConflict>,
     #[serde(default)]
     pub(crate) suspension: Option<Suspension>,
 }
 
 /// The progress of a conflict with a peer that runs the group too (conflict.rs).
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Conflict {
+pub(crate) struct GroupConflict {
     pub(crate) since: Moment,
     pub(crate) stage: ConflictStage,
     /// In its last heartbeat that claimed the group, the peer served it while this node had the addresses too.
@@ -124,22 +130,23 @@ pub(crate) enum Interruption {
 
 /// A failure during maintenance, and the time of the next inspection, which shows whether an operator has fixed it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Ailing {
+pub(crate) struct DeferredFailure {
     pub(crate) why: String,
-    pub(crate) look: Moment,
+    #[serde(rename = "look")]
+    pub(crate) next_check: Moment,
 }
 
-impl Ailing {
+impl DeferredFailure {
     const PAUSE: Duration = Duration::from_secs(10);
 
-    pub(crate) fn new(why: &str, now: Moment) -> Ailing {
-        Ailing { why: why.to_owned(), look: now + Ailing::PAUSE }
+    pub(crate) fn new(why: &str, now: Moment) -> DeferredFailure {
+        DeferredFailure { why: why.to_owned(), next_check: now + DeferredFailure::PAUSE }
     }
 }
 
 /// A loss of carrier on the interface of a running group.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Uncabled {
+pub(crate) struct ServiceCarrierLoss {
     #[serde(default)]
     pub(crate) since: Moment,
     /// The sequence number of our first heartbeat that reported the loss.
@@ -150,7 +157,7 @@ pub(crate) struct Uncabled {
 
 /// A group that was already running when this daemon started.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Leftover {
+pub(crate) struct LeftoverState {
     /// The time at which the addresses set by the previous daemon expire.
     pub(crate) until: Moment,
     /// The sequence number of our first heartbeat that reported the group.
@@ -159,24 +166,24 @@ pub(crate) struct Leftover {
     pub(crate) in_part: bool,
 }
 
-impl State {
+impl GroupState {
     /// Returns the state as it is announced in heartbeats.
     pub(crate) fn claim(&self) -> ClaimState {
         match self {
-            State::Unlooked | State::Found(_) | State::Stopping { .. } => ClaimState::Stopping,
-            State::Idle(_) => ClaimState::Idle,
-            State::Want { .. } => ClaimState::Want,
-            State::Held(Hold { up: false, .. }) => ClaimState::Starting,
-            State::Held(Hold { up: true, .. }) => ClaimState::Running,
-            State::Blocked => ClaimState::Blocked,
+            GroupState::Uninspected | GroupState::Found(_) | GroupState::Stopping { .. } => ClaimState::Stopping,
+            GroupState::Idle(_) => ClaimState::Idle,
+            GroupState::Want { .. } => ClaimState::Want,
+            GroupState::Held(ActiveGroup { up: false, .. }) => ClaimState::Starting,
+            GroupState::Held(ActiveGroup { up: true, .. }) => ClaimState::Running,
+            GroupState::Blocked => ClaimState::Blocked,
         }
     }
 
     /// Returns the node that the group is released to or, for `Want`, requested from.
     pub(crate) fn to(&self) -> Option<&NodeName> {
         match self {
-            State::Idle(gift) | State::Stopping { gift, .. } => gift.to.as_ref(),
-            State::Want { of, .. } => of.as_ref(),
+            GroupState::Idle(gift) | GroupState::Stopping { gift, .. } => gift.to.as_ref(),
+            GroupState::Want { of, .. } => of.as_ref(),
             _ => None,
         }
     }
@@ -184,21 +191,21 @@ impl State {
     /// Returns the slot for the heartbeat number that peers must acknowledge, if this state needs an acknowledgement.
     fn awaited(&mut self) -> Option<&mut Option<Sequence>> {
         match self {
-            State::Want { said, .. } | State::Found(Leftover { said, .. }) => Some(said),
-            State::Held(Hold { uncabled: Some(uncabled), .. }) => Some(&mut uncabled.said),
+            GroupState::Want { said, .. } | GroupState::Found(LeftoverState { said, .. }) => Some(said),
+            GroupState::Held(ActiveGroup { carrier_loss: Some(uncabled), .. }) => Some(&mut uncabled.said),
             _ => None,
         }
     }
 
     /// Records that heartbeat `number` announces this state, unless an earlier one did.
-    pub(crate) fn is_said(&mut self, number: Sequence) {
+    pub(crate) fn mark_announced(&mut self, number: Sequence) {
         if let Some(said) = self.awaited() {
             said.get_or_insert(number);
         }
     }
 
     /// Forgets which heartbeat announced this state, so that peers must acknowledge a new one.
-    pub(crate) fn forget_said(&mut self) {
+    pub(crate) fn forget_announcement(&mut self) {
         if let Some(said) = self.awaited() {
             *said = None;
         }
@@ -207,25 +214,25 @@ impl State {
 
 /// The state of a group's warm services on this node, and the time since which they have been running.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Warm {
-    pub(crate) state: Warmth,
+pub(crate) struct WarmServices {
+    pub(crate) state: WarmState,
     pub(crate) since: Option<Moment>,
     /// The error of the last attempt to start the warm services without the service address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alone: Option<String>,
 }
 
-impl Warm {
+impl WarmServices {
     /// Marks the state as unknown, so that the services are started again. A restarted hands process does not monitor
     /// them until then.
     pub(crate) fn forget(&mut self) {
-        self.state = Warmth::Unknown;
+        self.state = WarmState::Unknown;
     }
 }
 
 /// The effects of a state transition: at most one job and at most one event.
 #[derive(Debug, Default)]
-pub(crate) struct Step {
+pub(crate) struct GroupStep {
     pub(crate) job: Option<JobKind>,
     pub(crate) change: Option<(GroupChange, String)>,
     pub(crate) cause: Option<GroupCause>,
@@ -233,14 +240,14 @@ pub(crate) struct Step {
     pub(crate) with: Option<NodeName>,
 }
 
-impl Step {
+impl GroupStep {
     pub(crate) fn job(kind: JobKind) -> Self {
-        Step { job: Some(kind), ..Step::default() }
+        GroupStep { job: Some(kind), ..GroupStep::default() }
     }
-    pub(crate) fn told(change: GroupChange, why: impl Into<String>) -> Self {
-        Step { change: Some((change, why.into())), ..Step::default() }
+    pub(crate) fn event(change: GroupChange, why: impl Into<String>) -> Self {
+        GroupStep { change: Some((change, why.into())), ..GroupStep::default() }
     }
-    pub(super) fn doing(job: JobKind, change: GroupChange, why: impl Into<String>) -> Self {
-        Step { job: Some(job), change: Some((change, why.into())), ..Step::default() }
+    pub(super) fn job_and_event(job: JobKind, change: GroupChange, why: impl Into<String>) -> Self {
+        GroupStep { job: Some(job), change: Some((change, why.into())), ..GroupStep::default() }
     }
 }

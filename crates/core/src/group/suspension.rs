@@ -6,11 +6,11 @@
 use super::state::Suspension;
 use crate::beat::Fitness;
 use crate::cluster::Cluster;
-use crate::group::placement::Keep;
-use crate::group::{Group, Interruption, Move};
+use crate::group::placement::ActivePlacement;
+use crate::group::{Interruption, ManagedGroup, StopReason};
 use crate::names::Sequence;
 use crate::output::{Event, Output};
-use crate::question::Probing;
+use crate::question::ArpProbeMode;
 use crate::time::Moment;
 use std::time::Duration;
 
@@ -18,23 +18,23 @@ use std::time::Duration;
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
 
 impl Interruption {
-    pub(crate) fn reason_to_stop(self) -> Move {
+    pub(crate) fn reason_to_stop(self) -> StopReason {
         match self {
-            Interruption::Stall => Move::Lapsed,
-            Interruption::NoCarrier | Interruption::NoQuorum => Move::Interrupted,
+            Interruption::Stall => StopReason::AddressesExpired,
+            Interruption::NoCarrier | Interruption::NoQuorum => StopReason::Interrupted,
         }
     }
 }
 
 impl Cluster {
     /// Only a group with addresses that Systole adds itself can run without them.
-    pub(crate) fn can_suspend(&self, group: &Group) -> bool {
+    pub(crate) fn can_suspend(&self, group: &ManagedGroup) -> bool {
         self.is_contestable(group)
-            && group.settings.probe == Probing::On
-            && group.hold().is_some_and(|hold| hold.up && hold.ailing.is_none())
+            && group.settings.probe == ArpProbeMode::On
+            && group.hold().is_some_and(|hold| hold.up && hold.deferred_failure.is_none())
             && group.job.is_none()
             && self.partner().is_some_and(|peer| peer.claim(group.settings.id).is_some())
-            && self.life.hands.up
+            && self.incarnation.hands.up
             && !self.is_maintained(group.settings.id)
     }
 
@@ -45,7 +45,7 @@ impl Cluster {
 
     /// Suspends a group. If it is already suspended, the original cause and deadline are kept.
     pub(super) fn suspend(&mut self, index: usize, cause: Interruption, until: Moment) {
-        let first_after = Sequence(self.voice.said.0.saturating_add(1));
+        let first_after = Sequence(self.sender.last_sequence.0.saturating_add(1));
         match self.groups[index].hold_mut().map(|hold| &mut hold.suspension) {
             Some(Some(suspension)) => suspension.first_after = first_after,
             Some(none) => {
@@ -58,14 +58,19 @@ impl Cluster {
 
     /// Resumes or stops a suspended group once the outcome is known. `decision` is the placement that would apply
     /// otherwise.
-    pub(super) fn settle_suspension(&mut self, index: usize, fitness: Fitness, decision: Keep) -> Keep {
+    pub(super) fn reconcile_suspension(
+        &mut self,
+        index: usize,
+        fitness: Fitness,
+        decision: ActivePlacement,
+    ) -> ActivePlacement {
         let group = &self.groups[index];
         let Some(suspension) = group.hold().and_then(|hold| hold.suspension) else { return decision };
-        let stop = Keep::Go { reason: suspension.cause.reason_to_stop(), to: None };
+        let stop = ActivePlacement::Go { reason: suspension.cause.reason_to_stop(), to: None };
         match &decision {
-            Keep::Go { reason: Move::NoCarrier, .. } => decision,
-            Keep::Go { reason, .. } if reason.is_loss() || self.life.is_leaving() => stop,
-            _ if self.clock.stalls.draining => Keep::Stay,
+            ActivePlacement::Go { reason: StopReason::NoCarrier, .. } => decision,
+            ActivePlacement::Go { reason, .. } if reason.is_loss() || self.incarnation.is_leaving() => stop,
+            _ if self.clock.stalls.draining => ActivePlacement::Stay,
             _ if fitness != Fitness::NoCarrier && self.is_confirmed(group, suspension) => {
                 if let Some(hold) = self.groups[index].hold_mut() {
                     hold.suspension = None;
@@ -79,35 +84,35 @@ impl Cluster {
                 if let Some(hold) = self.groups[index].hold_mut() {
                     hold.suspension = prolonged;
                 }
-                Keep::Stay
+                ActivePlacement::Stay
             }
             _ if self.clock.due(suspension.until) => stop,
-            _ => Keep::Stay,
+            _ => ActivePlacement::Stay,
         }
     }
 
     /// Returns whether the group may resume. A peer that has acknowledged our claim and has none of the addresses
     /// cannot start the group without declaring us dead again.
-    fn is_confirmed(&self, group: &Group, suspension: Suspension) -> bool {
+    fn is_confirmed(&self, group: &ManagedGroup, suspension: Suspension) -> bool {
         let Some(peer) = self.partner().filter(|peer| peer.claim(group.settings.id).is_some()) else { return false };
         let woke = self.clock.stalls.woke.map(|(_, first)| first).unwrap_or_default();
-        self.has_reached(peer, suspension.first_after.max(woke))
-            && !peer.speaks_anew()
+        self.has_acknowledged(peer, suspension.first_after.max(woke))
+            && !peer.has_pending_incarnation()
             && self.has_lease()
             && self.has_removed_addresses(peer, group)
     }
 
     fn suspension_changed(&mut self, index: usize) {
         let group = &self.groups[index];
-        self.tell(Event::Suspended { key: group.settings.key.clone(), over: !group.is_suspended() });
-        self.voice.speak_now();
+        self.emit(Event::Suspended { key: group.settings.key.clone(), over: !group.is_suspended() });
+        self.sender.send_now();
         self.send_withheld();
     }
 
     /// Sends the hands process the list of all groups whose addresses must be removed.
     pub(crate) fn send_withheld(&mut self) {
         let withheld =
-            self.groups.iter().filter(|group| group.is_suspended() || self.voices.withholds(group.settings.id));
+            self.groups.iter().filter(|group| group.is_suspended() || self.quorum.withholds(group.settings.id));
         self.outbox.push(Output::Withhold { groups: withheld.map(|group| group.settings.id).collect() });
     }
 }

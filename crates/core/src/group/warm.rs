@@ -1,11 +1,11 @@
 //! State transitions of warm services (`warm=yes`), which also run on the standby nodes (decision 21).
 
-use super::{Group, State, Step};
-use crate::job::{JobKind, Outcome, Warmth};
+use super::{GroupState, GroupStep, ManagedGroup};
+use crate::job::{JobKind, JobOutcome, WarmState};
 use crate::output::GroupChange;
 use crate::time::Moment;
 
-impl Group {
+impl ManagedGroup {
     /// Returns the job that releases the group. `Yield` leaves the warm services running.
     pub(crate) fn stop_kind(&self) -> JobKind {
         if self.settings.warm { JobKind::Yield } else { JobKind::Stop }
@@ -13,34 +13,36 @@ impl Group {
 
     /// Returns whether this node cannot take the group because its warm services are not running.
     pub(crate) fn lacks_warmth(&self) -> bool {
-        self.settings.warm && !matches!(self.state, State::Held(_) | State::Found(_)) && self.warm.state != Warmth::Warm
+        self.settings.warm
+            && !matches!(self.state, GroupState::Held(_) | GroupState::Found(_))
+            && self.warm.state != WarmState::Warm
     }
 
     /// Starts the warm services.
-    pub(crate) fn warm_up(&mut self) -> Step {
-        self.warm.state = Warmth::Warming;
-        Step::job(JobKind::Warm)
+    pub(crate) fn warm_up(&mut self) -> GroupStep {
+        self.warm.state = WarmState::Warming;
+        GroupStep::job(JobKind::Warm)
     }
 
     /// Stops the warm services.
-    pub(crate) fn cool_down(&mut self) -> Step {
-        self.warm.state = Warmth::Cooling;
-        Step::job(JobKind::Cool)
+    pub(crate) fn cool_down(&mut self) -> GroupStep {
+        self.warm.state = WarmState::Cooling;
+        GroupStep::job(JobKind::Cool)
     }
 
     /// Records that a warm service failed while the group was stopping. It is restarted after the stop.
     pub(crate) fn lose_warmth(&mut self, now: Moment) {
-        if self.warm.state == Warmth::Warm {
+        if self.warm.state == WarmState::Warm {
             self.failures.note(&self.settings.retries, self.warm.since.unwrap_or(now), now);
-            self.warm.state = Warmth::Unknown;
+            self.warm.state = WarmState::Unknown;
         }
     }
 
     /// Handles a failure on a standby: a warm service has failed, or a stray resource keeps reappearing.
-    pub(crate) fn fail_aside(&mut self, why: &str, now: Moment) -> Step {
+    pub(crate) fn fail_on_standby(&mut self, why: &str, now: Moment) -> GroupStep {
         let retries = self.settings.retries;
-        let within = super::steps::span(retries.within);
-        if matches!(self.state, State::Want { .. }) {
+        let within = super::steps::format_duration(retries.within);
+        if matches!(self.state, GroupState::Want { .. }) {
             self.withdraw(now);
         }
         let mut often = String::new();
@@ -48,7 +50,7 @@ impl Group {
             let (count, again) = self.failures.note(&retries, self.warm.since.unwrap_or(now), now);
             if again {
                 let why = format!("{why}; restart {count} of {} within {within}", retries.count);
-                self.note_aside(&why, now);
+                self.explain_idle(&why, now);
                 let mut step = self.warm_up();
                 step.change = Some((GroupChange::Restarting, why));
                 return step;
@@ -59,56 +61,56 @@ impl Group {
             // The ban may be lifted immediately, and the failed service must not count as ready then.
             self.warm.forget();
         }
-        self.give_up_aside(format!("{why}{often}"), now)
+        self.give_up_on_standby(format!("{why}{often}"), now)
     }
 
-    fn give_up_aside(&mut self, why: String, now: Moment) -> Step {
+    fn give_up_on_standby(&mut self, why: String, now: Moment) -> GroupStep {
         self.failures.give_up(&self.settings.retries, &why, now);
-        self.note_aside(&why, now);
-        Step::told(GroupChange::Unfit, why)
+        self.explain_idle(&why, now);
+        GroupStep::event(GroupChange::Unfit, why)
     }
 
     /// Sets the explanation that `status` shows for an idle group.
-    fn note_aside(&mut self, why: &str, now: Moment) {
-        if matches!(self.state, State::Idle(_)) {
-            (self.account.why, self.account.since, self.account.refusal) = (why.to_owned(), now, None);
+    fn explain_idle(&mut self, why: &str, now: Moment) {
+        if matches!(self.state, GroupState::Idle(_)) {
+            (self.explanation.why, self.explanation.since, self.explanation.refusal) = (why.to_owned(), now, None);
         }
     }
 
     /// Updates the state of the warm services after any job. Returns a step only for `Warm` and `Cool` jobs.
-    pub(crate) fn warm_job_done(&mut self, kind: JobKind, outcome: &Outcome, now: Moment) -> Option<Step> {
+    pub(crate) fn warm_job_done(&mut self, kind: JobKind, outcome: &JobOutcome, now: Moment) -> Option<GroupStep> {
         if kind == JobKind::Warm {
-            self.warm.alone = if let Outcome::Failed { why } = outcome { Some(why.clone()) } else { None };
+            self.warm.alone = if let JobOutcome::Failed { why } = outcome { Some(why.clone()) } else { None };
         }
         self.warm.state = match (kind, outcome) {
-            (JobKind::Warm | JobKind::Start, Outcome::Done) => {
+            (JobKind::Warm | JobKind::Start, JobOutcome::Done) => {
                 self.warm.since = Some(now);
-                Warmth::Warm
+                WarmState::Warm
             }
             // A failed start stops everything that it has started.
-            (JobKind::Warm | JobKind::Start, Outcome::Failed { .. }) => Warmth::Cold,
-            (JobKind::Cool | JobKind::Stop, Outcome::Done) => Warmth::Cold,
-            (JobKind::Warm | JobKind::Cool, Outcome::Stuck { .. }) => Warmth::Stuck,
-            (JobKind::Cool, Outcome::Failed { .. }) => Warmth::Stuck,
+            (JobKind::Warm | JobKind::Start, JobOutcome::Failed { .. }) => WarmState::Cold,
+            (JobKind::Cool | JobKind::Stop, JobOutcome::Done) => WarmState::Cold,
+            (JobKind::Warm | JobKind::Cool, JobOutcome::Stuck { .. }) => WarmState::Stuck,
+            (JobKind::Cool, JobOutcome::Failed { .. }) => WarmState::Stuck,
             (JobKind::Yield | JobKind::Inspect | JobKind::Announce, _) => self.warm.state,
-            _ => Warmth::Unknown,
+            _ => WarmState::Unknown,
         };
         match (kind, outcome) {
-            (JobKind::Warm, Outcome::Done) => {
+            (JobKind::Warm, JobOutcome::Done) => {
                 let why = "its warm services are running on this node".to_owned();
-                self.note_aside(&why, now);
-                Some(Step::told(GroupChange::Ready, why))
+                self.explain_idle(&why, now);
+                Some(GroupStep::event(GroupChange::Ready, why))
             }
-            (JobKind::Warm, Outcome::Failed { why }) => {
+            (JobKind::Warm, JobOutcome::Failed { why }) => {
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_aside(format!("its warm services failed to start on this node: {why}"), now))
+                Some(self.give_up_on_standby(format!("its warm services failed to start on this node: {why}"), now))
             }
-            (JobKind::Warm | JobKind::Cool, Outcome::Stuck { why } | Outcome::Failed { why }) => {
+            (JobKind::Warm | JobKind::Cool, JobOutcome::Stuck { why } | JobOutcome::Failed { why }) => {
                 // Count the failure, or else it would be retried without delay for as long as no node runs the group.
                 self.failures.note(&self.settings.retries, now, now);
-                Some(self.give_up_aside(format!("its warm services failed to stop on this node: {why}"), now))
+                Some(self.give_up_on_standby(format!("its warm services failed to stop on this node: {why}"), now))
             }
-            (JobKind::Warm | JobKind::Cool, _) => Some(Step::default()),
+            (JobKind::Warm | JobKind::Cool, _) => Some(GroupStep::default()),
             _ => None,
         }
     }

@@ -1,6 +1,6 @@
 //! The guard's record of sent messages: their sequence numbers, and a digest of each recent one.
 
-use super::Broken;
+use super::GuardViolation;
 use crate::message::Message;
 use crate::names::{Generation, Sequence};
 use crate::output::Assertion;
@@ -12,7 +12,7 @@ use std::hash::{Hash, Hasher};
 const KEPT_MAX: usize = 512;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Said {
+pub(super) struct SentDigests {
     /// The sequence number preceding the first one of this incarnation. `None` until a message is sent.
     before_first: Option<Sequence>,
     newest: (Generation, Sequence),
@@ -20,20 +20,20 @@ pub(super) struct Said {
     kept: VecDeque<(Sequence, u64)>,
 }
 
-impl Said {
+impl SentDigests {
     /// Returns the range of sequence numbers that a peer can validly acknowledge. The lower bound is exclusive.
-    pub(super) fn newest_in_this_life(&self) -> Option<(Sequence, Sequence)> {
+    pub(super) fn acknowledgeable_range(&self) -> Option<(Sequence, Sequence)> {
         Some((self.before_first?, self.newest.1))
     }
 
     /// Returns whether the message is a retransmission, judging by its sequence number.
-    pub(super) fn has_said(&self, message: &Message) -> bool {
+    pub(super) fn is_retransmission(&self, message: &Message) -> bool {
         let number = message.sequence.map(|sequence| (message.generation.unwrap_or_default(), sequence));
         self.before_first.is_some() && number.is_some_and(|number| number <= self.newest)
     }
 
     /// Records an outgoing message. It must have a new sequence number, or be an exact retransmission.
-    pub(super) fn check(&mut self, message: &Message) -> Option<Broken> {
+    pub(super) fn check(&mut self, message: &Message) -> Option<GuardViolation> {
         let sequence = message.sequence?;
         let number = (message.generation.unwrap_or_default(), sequence);
         let digest = digest(message);
@@ -63,26 +63,26 @@ impl Said {
              {newest_life}: {what}",
             message.from
         );
-        Some(Broken { rule: Assertion::S11, what, about: 0, withhold: true })
+        Some(GuardViolation { rule: Assertion::S11, what, about: 0, withhold: true })
     }
 }
 
 fn digest(message: &Message) -> u64 {
-    let mut folding = Folding(0xcbf2_9ce4_8422_2325);
+    let mut folding = WordHasher(0xcbf2_9ce4_8422_2325);
     message.hash(&mut folding);
     folding.finish()
 }
 
 /// FNV-1a over 64-bit words. It needs no collision resistance, because it only compares our own messages.
-struct Folding(u64);
+struct WordHasher(u64);
 
-impl Folding {
+impl WordHasher {
     fn fold(&mut self, word: u64) {
         self.0 = (self.0 ^ word).wrapping_mul(0x0100_0000_01b3);
     }
 }
 
-impl Hasher for Folding {
+impl Hasher for WordHasher {
     fn write(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks();
         words.iter().for_each(|word| self.fold(u64::from_be_bytes(*word)));

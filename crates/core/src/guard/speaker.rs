@@ -1,8 +1,8 @@
 //! The guard's record of one peer: its current incarnation, candidates for the next one, and what we have acknowledged.
 
-use super::word::Word;
+use super::word::IncarnationRecord;
 use crate::beat::ClaimState;
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -12,20 +12,20 @@ use std::time::Duration;
 /// A message that is more than this many sequence numbers ahead does not replace a live peer's claims by itself.
 const FAR: u64 = 500;
 /// Maximum number of candidate incarnations per peer. More can only come from forged messages.
-const LIVES_MAX: usize = 4;
+const CANDIDATES_MAX: usize = 4;
 
-type Number = (Generation, Sequence);
+type GuardedNumber = (Generation, Sequence);
 
 /// The reason why a sequence number of a peer must not be acknowledged or persisted.
 #[derive(Debug)]
 pub(super) enum SequenceError {
-    Decreased { number: Number, before: Number },
-    NeverReceived { number: Number, highest: Number },
+    Decreased { number: GuardedNumber, before: GuardedNumber },
+    NeverReceived { number: GuardedNumber, highest: GuardedNumber },
 }
 
 impl fmt::Display for SequenceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let show = |(generation, sequence): Number| format!("{} (generation {})", sequence.0, generation.0);
+        let show = |(generation, sequence): GuardedNumber| format!("{} (generation {})", sequence.0, generation.0);
         match *self {
             Self::Decreased { number, before } => {
                 write!(f, "{} is below the previous number, {}", show(number), show(before))
@@ -38,19 +38,20 @@ impl fmt::Display for SequenceError {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Speaker {
+pub(super) struct GuardedPeer {
     pub(super) name: NodeName,
     /// The last message received before this daemon started.
-    floor: Number,
-    highest: Number,
-    word: Option<Word>,
+    floor: GuardedNumber,
+    highest: GuardedNumber,
+    #[serde(rename = "word")]
+    current: Option<IncarnationRecord>,
     /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
     /// forged.
-    next: Vec<Word>,
+    next: Vec<IncarnationRecord>,
     /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
     settled: bool,
-    named: Number,
-    remembered: Number,
+    named: GuardedNumber,
+    remembered: GuardedNumber,
     /// The shortest failure timeout that the observed heartbeat gaps allow.
     pub(super) early: Option<Duration>,
     /// The shortest failure timeout allowed while the peer is silent and its host reports the heartbeat port as closed.
@@ -62,14 +63,14 @@ pub(super) struct Speaker {
     pub(super) examined: Option<Duration>,
 }
 
-impl Speaker {
-    pub(super) fn new(name: NodeName, floor: Number) -> Speaker {
-        let nothing = Number::default();
-        Speaker {
+impl GuardedPeer {
+    pub(super) fn new(name: NodeName, floor: GuardedNumber) -> GuardedPeer {
+        let nothing = GuardedNumber::default();
+        GuardedPeer {
             name,
             floor,
             highest: floor,
-            word: None,
+            current: None,
             next: Vec::new(),
             settled: false,
             named: nothing,
@@ -82,7 +83,7 @@ impl Speaker {
 
     /// Records a message. Returns true if it is a duplicate or outdated, and so must have no effect. `said` is the
     /// range of our sequence numbers that it may acknowledge.
-    pub(super) fn hear(
+    pub(super) fn record_message(
         &mut self,
         message: &Message,
         now: Moment,
@@ -91,7 +92,7 @@ impl Speaker {
     ) -> bool {
         let Some(generation) = message.generation else { return false };
         let Some(sequence) = message.sequence else {
-            self.hear_aside(message, generation, said);
+            self.record_unsequenced(message, generation, said);
             return false;
         };
         let number = (generation, sequence);
@@ -100,9 +101,9 @@ impl Speaker {
         }
         let before = self.highest;
         self.highest = before.max(number);
-        let Some(word) = &mut self.word else {
-            self.word = Word::begun(message, number, now);
-            if let Some(word) = &mut self.word
+        let Some(word) = &mut self.current else {
+            self.current = IncarnationRecord::begun(message, number, now);
+            if let Some(word) = &mut self.current
                 && before.0 == generation
             {
                 // Later messages may have arrived before this first heartbeat. Everything below their numbers counts as
@@ -111,15 +112,15 @@ impl Speaker {
             }
             return false;
         };
-        if generation < word.life {
+        if generation < word.generation {
             let known = generation <= self.named.0;
             if !known {
                 // The higher generation may have been forged. Track both until our heartbeats acknowledge one.
-                self.hear_next(message, number, now);
+                self.record_candidate(message, number, now);
             }
             return known;
         }
-        if generation == word.life && sequence.0 <= word.top {
+        if generation == word.generation && sequence.0 <= word.top {
             if word.was_heard(sequence.0) {
                 return true;
             }
@@ -127,7 +128,7 @@ impl Speaker {
             return false;
         }
         let fresh = now.since(word.at) < deadtime;
-        if generation == word.life && (!fresh || sequence.0 - word.top <= FAR) {
+        if generation == word.generation && (!fresh || sequence.0 - word.top <= FAR) {
             word.advance(message, sequence.0, now);
             // Only a new message of the current incarnation proves that the daemon is up. An older one may be replayed.
             (self.refused, self.examined) = (None, None);
@@ -135,23 +136,23 @@ impl Speaker {
             return false;
         }
         self.settled = false;
-        self.hear_next(message, number, now);
+        self.record_candidate(message, number, now);
         if !fresh {
-            self.go_on_in(|next| is_near(next, number));
+            self.promote_candidate(|next| is_near(next, number));
         }
         false
     }
 
     /// Makes the first candidate that matches `it` the current incarnation.
-    fn go_on_in(&mut self, it: impl Fn(&Word) -> bool) {
+    fn promote_candidate(&mut self, it: impl Fn(&IncarnationRecord) -> bool) {
         if let Some(place) = self.next.iter().position(it) {
             let word = self.next.swap_remove(place);
-            self.next.retain(|next| next.life > word.life);
-            self.word = Some(word);
+            self.next.retain(|next| next.generation > word.generation);
+            self.current = Some(word);
         }
     }
 
-    fn hear_next(&mut self, message: &Message, number: Number, now: Moment) {
+    fn record_candidate(&mut self, message: &Message, number: GuardedNumber, now: Moment) {
         let sequence = number.1.0;
         // Match candidates by sequence number too: a message far ahead within the same generation may be forged.
         if let Some(next) = self.next.iter_mut().find(|next| is_near(next, number)) {
@@ -161,10 +162,10 @@ impl Speaker {
                 // A shutdown notice may have overtaken the heartbeat that releases the groups.
                 next.supplement(message, sequence);
             }
-        } else if let Some(begun) = Word::begun(message, number, now) {
+        } else if let Some(begun) = IncarnationRecord::begun(message, number, now) {
             self.next.push(begun);
             // Evict the candidate with the fewest messages: a real incarnation sends many consecutive ones.
-            if self.next.len() > LIVES_MAX
+            if self.next.len() > CANDIDATES_MAX
                 && let Some((least, _)) = self.next.iter().enumerate().min_by_key(|(_, next)| next.heard())
             {
                 self.next.remove(least);
@@ -172,10 +173,10 @@ impl Speaker {
         }
     }
 
-    fn hear_aside(&mut self, message: &Message, generation: Generation, said: Option<(Sequence, Sequence)>) {
+    fn record_unsequenced(&mut self, message: &Message, generation: Generation, said: Option<(Sequence, Sequence)>) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
-        let (Body::Ack { sequence }, Some((above, up_to))) = (&message.body, said) else { return };
-        if let Some(word) = self.word.as_mut().filter(|w| w.life == generation)
+        let (MessageBody::Ack { sequence }, Some((above, up_to))) = (&message.body, said) else { return };
+        if let Some(word) = self.current.as_mut().filter(|w| w.generation == generation)
             && addressed
             && *sequence > above
             && *sequence <= up_to
@@ -185,8 +186,8 @@ impl Speaker {
     }
 
     /// Discounts a stall of this node, during which it could not receive anything.
-    pub(super) fn excuse(&mut self, now: Moment, stall: Duration) {
-        for word in self.word.iter_mut().chain(&mut self.next) {
+    pub(super) fn discount_stall(&mut self, now: Moment, stall: Duration) {
+        for word in self.current.iter_mut().chain(&mut self.next) {
             word.at = (word.at + stall).min(now);
         }
     }
@@ -201,9 +202,9 @@ impl Speaker {
         now: Moment,
         deadtime: Duration,
     ) -> Option<(ClaimState, Duration)> {
-        let ago = |word: &Word| Some(now.since(word.at)).filter(|ago| *ago < deadtime);
-        let says = |word: &Word| Some((word.state(group, at_home, judges_halves), ago(word)?));
-        let known = self.word.as_ref().and_then(says);
+        let ago = |word: &IncarnationRecord| Some(now.since(word.at)).filter(|ago| *ago < deadtime);
+        let says = |word: &IncarnationRecord| Some((word.state(group, at_home, judges_halves), ago(word)?));
+        let known = self.current.as_ref().and_then(says);
         let mut next = self.next.iter().filter_map(says);
         match known {
             Some((state, _)) if !state.is_held() => known,
@@ -220,10 +221,10 @@ impl Speaker {
     ///
     /// # Errors
     /// Fails if `number` is above the highest one received, or below the previous one.
-    pub(super) fn is_named(&mut self, number: Number) -> Result<(), SequenceError> {
+    pub(super) fn record_ack(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
         let before = std::mem::replace(&mut self.named, number);
         // `top` may exceed `number`: only heartbeats are acknowledged, and other messages may have followed.
-        self.go_on_in(|next| is_near(next, number) && next.top >= number.1.0);
+        self.promote_candidate(|next| is_near(next, number) && next.top >= number.1.0);
         self.settled |= number == self.highest && self.next.is_empty();
         self.in_order(before, number)
     }
@@ -231,14 +232,14 @@ impl Speaker {
     /// Records that `number` is about to be persisted as the last message received from the peer.
     ///
     /// # Errors
-    /// Fails in the same cases as [`Speaker::is_named`].
-    pub(super) fn is_remembered(&mut self, number: Number) -> Result<(), SequenceError> {
+    /// Fails in the same cases as [`GuardedPeer::record_ack`].
+    pub(super) fn record_persisted(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
         let before = self.remembered.max(self.floor);
         self.remembered = before.max(number);
         self.in_order(before, number)
     }
 
-    fn in_order(&self, before: Number, number: Number) -> Result<(), SequenceError> {
+    fn in_order(&self, before: GuardedNumber, number: GuardedNumber) -> Result<(), SequenceError> {
         if number < before {
             Err(SequenceError::Decreased { number, before })
         } else if number > self.highest {
@@ -250,6 +251,6 @@ impl Speaker {
 }
 
 /// Returns whether a message has the candidate's generation and a sequence number close to its newest one.
-fn is_near(next: &Word, (life, sequence): Number) -> bool {
-    next.life == life && next.top.abs_diff(sequence.0) <= FAR
+fn is_near(next: &IncarnationRecord, (life, sequence): GuardedNumber) -> bool {
+    next.generation == life && next.top.abs_diff(sequence.0) <= FAR
 }

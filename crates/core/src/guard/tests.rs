@@ -2,8 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::beat::{Beat, Claim, Fitness, Hears};
-use crate::message::{Hold, NodeState};
+use crate::beat::{Beat, Claim, Fitness, PeerAck};
+use crate::message::{LegacyGroupSet, NodeState};
 use crate::{GroupSettings, LinkName, Timing};
 
 const KEY: &str = "IPaddr2::192.0.2.36/24/eth0";
@@ -20,7 +20,7 @@ fn at(ms: u64) -> Moment {
 /// Returns the guard of node `b`, where the group is stopped. Deadtime is 10 s, and `a` is the home node.
 fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
     let ms = Duration::from_millis;
-    let settings = Settings {
+    let settings = ClusterSettings {
         me: name("b"),
         nodes: vec![name("a"), name("b")],
         timing: Timing::new(ms(2000), ms(6000), ms(10_000), ms(60_000)).unwrap(),
@@ -32,16 +32,16 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
             label: None,
             nodes: vec![name("a"), name("b")],
             interfaces: vec![],
-            probe: crate::Probing::Off,
-            retries: crate::Retries::default(),
-            once: false,
+            probe: crate::ArpProbeMode::Off,
+            retries: crate::RetryLimit::default(),
+            has_data: false,
             warm: false,
             follows: false,
-            copy: None,
+            replica: None,
         }],
         pings: vec![],
         outside: false,
-        pulse: false,
+        host_probe: false,
         continuity: true,
         deadping: ms(10_000),
         digest: 7,
@@ -50,18 +50,18 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
         fenced: Vec::new(),
     };
     let mut guard = Guard::new(&settings, known);
-    guard.note(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Stopped)] });
+    guard.note(at(0), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
     guard
 }
 
-fn message(from: &str, life: u64, number: Option<u64>, body: Body) -> Message {
+fn message(from: &str, life: u64, number: Option<u64>, body: MessageBody) -> Message {
     let (generation, sequence) = (Some(Generation(life)), number.map(Sequence));
     Message { from: name(from), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 
 fn beat(from: &str, life: u64, number: u64, state: ClaimState, hears: &[(u64, u64)]) -> Message {
     let claim = Claim { group: GroupId::of_key(KEY), state, epoch: 1, fitness: Fitness::Fit, to: None };
-    let named = |(life, number): &(u64, u64)| Hears {
+    let named = |(life, number): &(u64, u64)| PeerAck {
         node: name("a"),
         generation: Generation(*life),
         sequence: Sequence(*number),
@@ -69,11 +69,11 @@ fn beat(from: &str, life: u64, number: u64, state: ClaimState, hears: &[(u64, u6
     let beat = Beat {
         version: 1,
         configuration: 7,
-        hears: hears.iter().map(named).collect(),
+        acks: hears.iter().map(named).collect(),
         claims: vec![claim],
         ..Beat::default()
     };
-    let body = Body::Status {
+    let body = MessageBody::Status {
         state: NodeState::Active,
         deadtime_ms: Some(10_000),
         flow_control: true,
@@ -83,7 +83,7 @@ fn beat(from: &str, life: u64, number: u64, state: ClaimState, hears: &[(u64, u6
 }
 
 fn hears(guard: &mut Guard, ms: u64, message: Message) {
-    guard.note(at(ms), &Input::Heard { link: LinkName("eth0".into()), message });
+    guard.note(at(ms), &Input::Received { link: LinkName("eth0".into()), message });
 }
 
 fn start(guard: &mut Guard, ms: u64) -> Result<(), Assertion> {
@@ -95,12 +95,12 @@ fn give(guard: &mut Guard, ms: u64, id: u64, kind: JobKind) -> Result<(), Assert
     guard.allow(&job, at(ms)).map_err(|broken| broken.rule)
 }
 
-fn ended(guard: &mut Guard, ms: u64, id: u64, outcome: Outcome) {
+fn ended(guard: &mut Guard, ms: u64, id: u64, outcome: JobOutcome) {
     guard.note(at(ms), &Input::JobDone { id: JobId(id), group: GroupId::of_key(KEY), outcome });
 }
 
 #[test]
-fn s4_no_start_while_the_word_of_a_holder_is_fresh() {
+fn s4_no_start_while_a_peers_claim_is_fresh() {
     for state in [ClaimState::Starting, ClaimState::Running, ClaimState::Blocked] {
         let mut guard = guard(&[]);
         hears(&mut guard, 0, beat("a", LIFE, 1, state, &[]));
@@ -120,7 +120,7 @@ fn s4_counts_own_running_time_only() {
 
 /// The clock of a suspended host may stand still, although the full stall is reported.
 #[test]
-fn s4_a_holder_silent_for_long_is_not_heard_anew_because_this_node_slept() {
+fn s4_suspend_does_not_refresh_an_old_claim() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     guard.note(at(9000), &Input::Tick);
@@ -130,7 +130,7 @@ fn s4_a_holder_silent_for_long_is_not_heard_anew_because_this_node_slept() {
 }
 
 #[test]
-fn s4_a_refused_beat_shortens_it_until_the_same_life_speaks_again() {
+fn s4_closed_port_shortens_the_timeout_until_the_next_heartbeat() {
     let refused = Input::Unreachable { link: LinkName("eth0".into()) };
     for (life, word) in [(LIFE - 1, Ok(())), (LIFE, Err(Assertion::S4))] {
         let mut guard = guard(&[]);
@@ -145,10 +145,10 @@ fn s4_a_refused_beat_shortens_it_until_the_same_life_speaks_again() {
 /// The peer stalls and is killed. Its next incarnation claims `Stopping` only because it has not inspected the group
 /// yet.
 #[test]
-fn s7_a_goodbye_that_overtakes_the_last_beat_is_a_word_of_that_life() {
+fn s7_reordered_shutdown_notice_refreshes_the_claim() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Idle, &[]));
-    let goodbye = Message { body: Body::ShutDone, ..beat("a", LIFE, 66, ClaimState::Idle, &[]) };
+    let goodbye = Message { body: MessageBody::ShutDone, ..beat("a", LIFE, 66, ClaimState::Idle, &[]) };
     hears(&mut guard, 14_000, goodbye);
     hears(&mut guard, 14_001, beat("a", LIFE, 65, ClaimState::Idle, &[]));
     hears(&mut guard, 15_000, beat("a", LIFE + 1, 1, ClaimState::Stopping, &[]));
@@ -161,27 +161,27 @@ fn s4_what_was_kept_through_a_restart_of_hands_is_no_takeover() {
     assert_eq!(start(&mut guard, 0), Ok(()));
     hears(&mut guard, 1, beat("a", LIFE, 1, ClaimState::Running, &[]));
     guard.note(at(2), &Input::HandsDown);
-    guard.note(at(3), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Partial)] });
+    guard.note(at(3), &Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Partial)] });
     assert_eq!(start(&mut guard, 4), Ok(()));
     assert_eq!(give(&mut guard, 5, 2, JobKind::Stop), Ok(()));
-    ended(&mut guard, 6, 2, Outcome::Done);
+    ended(&mut guard, 6, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4));
 }
 
 #[test]
 fn s4_goes_by_what_a_heartbeat_says_once_it_has_answered_us() {
     let mut guard = guard(&[]);
-    let status = Body::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat: None };
-    let holds = |hold| Body::Resource { hold, full: true, stable: Some(true), info: None };
-    assert!(guard.look(&Output::Say(beat("b", 1, 100, ClaimState::Idle, &[]))).is_none());
+    let status = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat: None };
+    let holds = |hold| MessageBody::Resource { hold, full: true, stable: Some(true), info: None };
+    assert!(guard.check_output(&Output::Send(beat("b", 1, 100, ClaimState::Idle, &[]))).is_none());
     hears(&mut guard, 0, message("a", LIFE, Some(1), status));
-    hears(&mut guard, 1, message("a", LIFE, Some(2), holds(Hold::Local)));
-    assert!(guard.judge_start(&guard.groups[0], at(2)).is_ok(), "it may be a recording");
-    let mut answer = message("a", LIFE, None, Body::Ack { sequence: Sequence(100) });
+    hears(&mut guard, 1, message("a", LIFE, Some(2), holds(LegacyGroupSet::Local)));
+    assert!(guard.check_start(&guard.groups[0], at(2)).is_ok(), "it may be a recording");
+    let mut answer = message("a", LIFE, None, MessageBody::Ack { sequence: Sequence(100) });
     answer.to = Some(name("b"));
     hears(&mut guard, 2, answer);
     assert_eq!(start(&mut guard, 3), Err(Assertion::S4));
-    let word = |info: &str| Body::AskResources { hold: Hold::Local, info: info.into() };
+    let word = |info: &str| MessageBody::AskResources { hold: LegacyGroupSet::Local, info: info.into() };
     hears(&mut guard, 4, message("a", LIFE, Some(3), word("me")));
     assert_eq!(start(&mut guard, 5), Err(Assertion::S4));
     hears(&mut guard, 6, message("a", LIFE, Some(4), word("done")));
@@ -197,12 +197,12 @@ fn s7_the_giver_has_stopped_and_so_have_we() {
     hears(&mut guard, 3, beat("a", LIFE, 3, ClaimState::Idle, &[]));
     assert_eq!(give(&mut guard, 4, 2, JobKind::Stop), Ok(()));
     assert_eq!(start(&mut guard, 5), Err(Assertion::S7), "our own stop is under way");
-    ended(&mut guard, 6, 2, Outcome::Stuck { why: "it hangs".into() });
+    ended(&mut guard, 6, 2, JobOutcome::Stuck { why: "it hangs".into() });
     assert_eq!(start(&mut guard, 7), Err(Assertion::S7), "and did not end well");
     assert_eq!(give(&mut guard, 8, 3, JobKind::Stop), Ok(()));
-    ended(&mut guard, 9, 2, Outcome::Done);
+    ended(&mut guard, 9, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 10), Err(Assertion::S7), "that was another job");
-    ended(&mut guard, 11, 3, Outcome::Done);
+    ended(&mut guard, 11, 3, JobOutcome::Done);
     assert_eq!(start(&mut guard, 12), Ok(()));
 }
 
@@ -210,7 +210,7 @@ fn s7_the_giver_has_stopped_and_so_have_we() {
 fn s11_numbers_grow_and_repeats_are_as_they_were() {
     let mut guard = guard(&[]);
     let mut say = |life, number, state| {
-        let broken = guard.look(&Output::Say(beat("b", life, number, state, &[])));
+        let broken = guard.check_output(&Output::Send(beat("b", life, number, state, &[])));
         broken.map(|b| (b.rule, b.withhold))
     };
     let bad = Some((Assertion::S11, true));
@@ -229,51 +229,51 @@ fn s11_numbers_grow_and_repeats_are_as_they_were() {
 #[test]
 fn s12_an_old_or_repeated_beat_changes_nothing_that_is_known() {
     let mut guard = guard(&[(name("a"), Generation(LIFE), Sequence(10))]);
-    let left = Output::Tell(Event::PeerLeft { node: name("a") });
+    let left = Output::Report(Event::PeerLeft { node: name("a") });
     hears(&mut guard, 0, beat("a", LIFE, 10, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 1), Ok(()), "a recording from before this node was started");
     hears(&mut guard, 2, beat("a", LIFE, 12, ClaimState::Running, &[]));
-    assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE, 12)]))).is_none());
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE, 12)]))).is_none());
     for (life, number) in [(LIFE, 12), (LIFE, 12), (LIFE - 1, 900)] {
         hears(&mut guard, 3, beat("a", life, number, ClaimState::Idle, &[]));
-        assert_eq!(guard.look(&left).map(|b| b.rule), Some(Assertion::S12));
+        assert_eq!(guard.check_output(&left).map(|b| b.rule), Some(Assertion::S12));
     }
     hears(&mut guard, 4, beat("a", LIFE, 11, ClaimState::Idle, &[]));
-    assert!(guard.look(&left).is_none(), "late, but heard for the first time");
+    assert!(guard.check_output(&left).is_none(), "late, but heard for the first time");
     assert_eq!(give(&mut guard, 5, 2, JobKind::Stop), Ok(()));
-    ended(&mut guard, 6, 2, Outcome::Done);
+    ended(&mut guard, 6, 2, JobOutcome::Done);
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "none of them took the word back");
 }
 
 #[test]
-fn s12_nobody_is_named_or_remembered_as_heard_less_or_more_than_he_was() {
+fn s12_acknowledged_and_persisted_numbers_match_those_received() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 5, ClaimState::Idle, &[]));
     let mut said = 0;
     let mut says = |guard: &mut Guard, life, number| {
         said += 1;
-        let broken = guard.look(&Output::Say(beat("b", 3, said, ClaimState::Idle, &[(life, number)])));
+        let broken = guard.check_output(&Output::Send(beat("b", 3, said, ClaimState::Idle, &[(life, number)])));
         broken.map(|b| (b.rule, b.withhold))
     };
     assert_eq!(says(&mut guard, LIFE, 5), None);
     assert_eq!(says(&mut guard, LIFE, 6), Some((Assertion::S12, false)));
     assert_eq!(says(&mut guard, LIFE, 5), Some((Assertion::S12, false)), "less than was said before");
-    let remember = |number| Output::RememberPeer {
+    let remember = |number| Output::PersistPeer {
         node: name("a"),
         generation: Generation(LIFE),
         sequence: Sequence(number),
         unstopped: Default::default(),
     };
-    let mut look = |number| guard.look(&remember(number)).map(|b| (b.rule, b.withhold));
+    let mut look = |number| guard.check_output(&remember(number)).map(|b| (b.rule, b.withhold));
     assert_eq!((look(5), look(4), look(6)), (None, Some((Assertion::S12, true)), Some((Assertion::S12, true))));
 }
 
 #[test]
-fn a_newer_life_that_says_otherwise_is_a_doubt_and_no_alarm() {
+fn idle_candidate_incarnation_causes_no_violation() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     hears(&mut guard, 1, beat("a", LIFE + 1, 1, ClaimState::Idle, &[]));
-    assert!(guard.judge_start(&guard.groups[0], at(2)).is_ok());
+    assert!(guard.check_start(&guard.groups[0], at(2)).is_ok());
     hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 4), Err(Assertion::S4), "the known life goes on");
     hears(&mut guard, 5, beat("a", LIFE + 1, 2, ClaimState::Stopping, &[]));
@@ -281,25 +281,25 @@ fn a_newer_life_that_says_otherwise_is_a_doubt_and_no_alarm() {
 }
 
 #[test]
-fn a_forged_newer_life_hides_none_that_says_otherwise() {
+fn forged_incarnation_does_not_hide_the_real_one() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     hears(&mut guard, 1, beat("a", LIFE + 1_000_000, 1, ClaimState::Running, &[]));
-    assert_eq!(guard.judge_start(&guard.groups[0], at(2)).map_err(|b| b.rule), Err(Assertion::S4));
+    assert_eq!(guard.check_start(&guard.groups[0], at(2)).map_err(|b| b.rule), Err(Assertion::S4));
     hears(&mut guard, 3, beat("a", LIFE + 1, 7, ClaimState::Idle, &[]));
-    assert!(guard.judge_start(&guard.groups[0], at(4)).is_ok());
-    assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
+    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok());
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
     hears(&mut guard, 5, beat("a", LIFE + 1, 8, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 6), Err(Assertion::S4), "it is the present life, whatever others say");
 }
 
 /// The restarted peer stops the group and shuts down before its new incarnation is accepted.
 #[test]
-fn a_goodbye_in_a_life_that_waits_hides_no_beat_that_it_overtook() {
+fn candidates_shutdown_notice_does_not_hide_a_late_heartbeat() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     hears(&mut guard, 1000, beat("a", LIFE + 1, 50, ClaimState::Stopping, &[]));
-    hears(&mut guard, 1200, Message { body: Body::ShutDone, ..beat("a", LIFE + 1, 52, ClaimState::Idle, &[]) });
+    hears(&mut guard, 1200, Message { body: MessageBody::ShutDone, ..beat("a", LIFE + 1, 52, ClaimState::Idle, &[]) });
     assert_eq!(start(&mut guard, 1201), Err(Assertion::S4));
     hears(&mut guard, 1202, beat("a", LIFE + 1, 51, ClaimState::Idle, &[]));
     assert_eq!(start(&mut guard, 1203), Ok(()));
@@ -307,60 +307,60 @@ fn a_goodbye_in_a_life_that_waits_hides_no_beat_that_it_overtook() {
 
 /// The real messages arrive after the forged one, with lower numbers, and must not be ignored.
 #[test]
-fn a_number_forged_far_ahead_in_a_life_that_waits_hides_none_of_its_words() {
+fn forged_number_does_not_hide_a_candidates_messages() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     hears(&mut guard, 1, beat("a", LIFE + 1, 1_000_001, ClaimState::Running, &[]));
     hears(&mut guard, 2, beat("a", LIFE + 1, 1, ClaimState::Running, &[]));
-    assert_eq!(guard.judge_start(&guard.groups[0], at(3)).map_err(|b| b.rule), Err(Assertion::S4));
+    assert_eq!(guard.check_start(&guard.groups[0], at(3)).map_err(|b| b.rule), Err(Assertion::S4));
     hears(&mut guard, 4, beat("a", LIFE + 1, 2, ClaimState::Idle, &[]));
-    assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 2)]))).is_none());
-    assert!(guard.judge_start(&guard.groups[0], at(5)).is_ok());
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 2)]))).is_none());
+    assert!(guard.check_start(&guard.groups[0], at(5)).is_ok());
     hears(&mut guard, 6, beat("a", LIFE + 1, 3, ClaimState::Running, &[]));
     assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "it goes on in that life");
 }
 
 /// A clone of the peer sends messages with an older generation and widely spaced numbers.
 #[test]
-fn many_forged_words_drive_out_none_of_a_life_that_goes_on() {
+fn forged_messages_do_not_evict_the_real_candidate() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     (1..3).for_each(|n| hears(&mut guard, 1, beat("a", LIFE + 2, n, ClaimState::Idle, &[])));
     (1..9).for_each(|n| hears(&mut guard, 2, beat("a", LIFE + 1, n * 1000, ClaimState::Running, &[])));
-    assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 2, 2)]))).is_none());
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 2, 2)]))).is_none());
     hears(&mut guard, 3, beat("a", LIFE + 1, 9000, ClaimState::Running, &[]));
-    assert!(guard.judge_start(&guard.groups[0], at(4)).is_ok(), "the newer life is the present one");
+    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the newer life is the present one");
 }
 
 #[test]
-fn a_life_that_is_named_by_its_beat_is_the_present_one_also_behind_a_question() {
+fn acknowledged_candidate_becomes_current_despite_a_later_request() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
     hears(&mut guard, 1, beat("a", LIFE + 1, 7, ClaimState::Idle, &[]));
-    hears(&mut guard, 2, Message { body: Body::ReqNodes, ..beat("a", LIFE + 1, 8, ClaimState::Idle, &[]) });
-    assert!(guard.look(&Output::Say(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
+    hears(&mut guard, 2, Message { body: MessageBody::ReqNodes, ..beat("a", LIFE + 1, 8, ClaimState::Idle, &[]) });
+    assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
     hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
-    assert!(guard.judge_start(&guard.groups[0], at(4)).is_ok(), "somebody speaks of the life before");
+    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "somebody speaks of the life before");
 }
 
 /// A request that arrives before the first heartbeat still raises the highest sequence number.
 #[test]
-fn what_a_question_before_the_first_beat_had_overtaken_is_no_sign_of_life() {
+fn overtaken_heartbeat_does_not_restart_the_timeout() {
     let mut guard = guard(&[]);
-    let question = Message { body: Body::ReqNodes, ..beat("a", LIFE, 9, ClaimState::Idle, &[]) };
+    let question = Message { body: MessageBody::ReqNodes, ..beat("a", LIFE, 9, ClaimState::Idle, &[]) };
     hears(&mut guard, 0, question);
     hears(&mut guard, 1, beat("a", LIFE, 1, ClaimState::Idle, &[]));
     hears(&mut guard, 100, beat("a", LIFE, 5, ClaimState::Running, &[]));
-    assert_eq!(guard.judge_start(&guard.groups[0], at(10_000)).map_err(|b| b.rule), Err(Assertion::S4));
-    assert!(guard.judge_start(&guard.groups[0], at(10_001)).is_ok(), "a dead time after the last sign of life");
+    assert_eq!(guard.check_start(&guard.groups[0], at(10_000)).map_err(|b| b.rule), Err(Assertion::S4));
+    assert!(guard.check_start(&guard.groups[0], at(10_001)).is_ok(), "a dead time after the last sign of life");
 }
 
 #[test]
-fn the_same_thing_is_told_once() {
+fn repeated_violation_is_rate_limited() {
     let mut guard = guard(&[]);
     hears(&mut guard, 0, beat("a", LIFE, 1, ClaimState::Running, &[]));
-    let broken = guard.judge_start(&guard.groups[0], at(1)).unwrap_err();
-    assert!(guard.is_news(&broken, at(1)));
-    assert!(!guard.is_news(&broken, at(2)));
-    assert!(guard.is_news(&broken, at(60_001)));
+    let broken = guard.check_start(&guard.groups[0], at(1)).unwrap_err();
+    assert!(guard.should_report(&broken, at(1)));
+    assert!(!guard.should_report(&broken, at(2)));
+    assert!(guard.should_report(&broken, at(60_001)));
 }

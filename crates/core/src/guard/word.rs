@@ -1,14 +1,15 @@
 //! The guard's record of one incarnation of a peer: the messages received, and its latest claims.
 
 use crate::beat::{Beat, ClaimState};
-use crate::message::{Body, Hold, Message};
+use crate::message::{LegacyGroupSet, Message, MessageBody};
 use crate::names::{Generation, GroupId, Sequence};
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Word {
-    pub(super) life: Generation,
+pub(super) struct IncarnationRecord {
+    #[serde(rename = "life")]
+    pub(super) generation: Generation,
     /// The highest sequence number received.
     pub(super) top: u64,
     /// A bitmap of the sequence numbers received: bit `n` stands for `top - n`.
@@ -18,28 +19,36 @@ pub(super) struct Word {
     /// The sequence number of the newest heartbeat.
     said: u64,
     claims: Vec<(GroupId, ClaimState)>,
-    halves: Halves,
+    halves: LegacyHoldings,
 }
 
 /// The groups that a legacy peer reports running: those whose home is this node (`ours`), and the rest (`theirs`).
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-struct Halves {
+struct LegacyHoldings {
     ours: bool,
     theirs: bool,
     /// The groups that the peer has offered to hand over, but not yet stopped.
-    offered: Option<Hold>,
+    offered: Option<LegacyGroupSet>,
     /// The peer has acknowledged a message of this incarnation, so its reports are not replayed ones.
     answers: bool,
 }
 
-impl Word {
+impl IncarnationRecord {
     /// Starts the record of an incarnation. Returns `None` unless the message is a heartbeat.
-    pub(super) fn begun(message: &Message, number: (Generation, Sequence), now: Moment) -> Option<Word> {
-        if !matches!(message.body, Body::Status { .. }) {
+    pub(super) fn begun(message: &Message, number: (Generation, Sequence), now: Moment) -> Option<IncarnationRecord> {
+        if !matches!(message.body, MessageBody::Status { .. }) {
             return None;
         }
         let (life, top) = (number.0, number.1.0);
-        let mut word = Word { life, top, seen: 0, at: now, said: top, claims: Vec::new(), halves: Halves::default() };
+        let mut word = IncarnationRecord {
+            generation: life,
+            top,
+            seen: 0,
+            at: now,
+            said: top,
+            claims: Vec::new(),
+            halves: LegacyHoldings::default(),
+        };
         word.advance(message, top, now);
         Some(word)
     }
@@ -51,12 +60,12 @@ impl Word {
         // Any kind of message shows that the peer is alive, even a shutdown notice that overtook the last heartbeat.
         (self.top, self.at) = (number, now);
         match &message.body {
-            Body::Status { beat, .. } => {
+            MessageBody::Status { beat, .. } => {
                 self.said = number;
                 self.claim(beat.as_deref());
             }
-            Body::Resource { hold, full, .. } => self.halves.report(*hold, *full),
-            Body::AskResources { hold, info } => self.halves.hand_over(*hold, info),
+            MessageBody::Resource { hold, full, .. } => self.halves.report(*hold, *full),
+            MessageBody::AskResources { hold, info } => self.halves.hand_over(*hold, info),
             _ => {}
         }
     }
@@ -79,7 +88,7 @@ impl Word {
 
     /// Takes the claims of a late heartbeat if no newer heartbeat has arrived. The peer's timeout is not restarted.
     pub(super) fn supplement(&mut self, message: &Message, number: u64) {
-        if let Body::Status { beat: Some(beat), .. } = &message.body
+        if let MessageBody::Status { beat: Some(beat), .. } = &message.body
             && number > self.said
         {
             self.said = number;
@@ -118,22 +127,25 @@ impl Word {
     }
 }
 
-impl Halves {
-    fn report(&mut self, hold: Hold, full: bool) {
+impl LegacyHoldings {
+    fn report(&mut self, hold: LegacyGroupSet, full: bool) {
         // In the peer's report, `local` means the groups whose home is the peer.
-        let (theirs, ours) = (matches!(hold, Hold::Local | Hold::All), matches!(hold, Hold::Foreign | Hold::All));
-        let all = full || hold == Hold::None;
+        let (theirs, ours) = (
+            matches!(hold, LegacyGroupSet::Local | LegacyGroupSet::All),
+            matches!(hold, LegacyGroupSet::Foreign | LegacyGroupSet::All),
+        );
+        let all = full || hold == LegacyGroupSet::None;
         (self.ours, self.theirs) = if all { (ours, theirs) } else { (self.ours || ours, self.theirs || theirs) };
     }
 
-    fn hand_over(&mut self, hold: Hold, info: &str) {
+    fn hand_over(&mut self, hold: LegacyGroupSet, info: &str) {
         match info {
             "me" => self.offered = Some(hold),
             "done" => match self.offered.take() {
-                Some(Hold::All) => (self.ours, self.theirs) = (false, false),
-                Some(Hold::Local) => self.theirs = false,
-                Some(Hold::Foreign) => self.ours = false,
-                Some(Hold::None) | None => {}
+                Some(LegacyGroupSet::All) => (self.ours, self.theirs) = (false, false),
+                Some(LegacyGroupSet::Local) => self.theirs = false,
+                Some(LegacyGroupSet::Foreign) => self.ours = false,
+                Some(LegacyGroupSet::None) | None => {}
             },
             _ => {}
         }

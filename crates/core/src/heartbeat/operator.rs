@@ -2,20 +2,20 @@
 //!
 //! See node/progress.rs for how a command waits for its result.
 
-use super::standby::Refusal;
+use super::standby::HandoverRefusal;
 use crate::cluster::Cluster;
-use crate::heartbeat::{Halves, Handover};
-use crate::input::Which;
-use crate::message::Body;
+use crate::heartbeat::{LegacyHandover, ResourceHalves};
+use crate::input::GroupSelection;
+use crate::message::MessageBody;
 use crate::output::StandbyStep;
 use crate::settings::Failback;
 
 /// Converts the command's argument to a set of groups.
-fn halves(which: Which) -> Halves {
+fn halves(which: GroupSelection) -> ResourceHalves {
     match which {
-        Which::All => Halves::ALL,
-        Which::Local => Halves::OURS,
-        Which::Foreign | Which::Failback => Halves::THEIRS,
+        GroupSelection::All => ResourceHalves::ALL,
+        GroupSelection::Local => ResourceHalves::OURS,
+        GroupSelection::Foreign | GroupSelection::Failback => ResourceHalves::THEIRS,
     }
 }
 
@@ -23,18 +23,18 @@ fn halves(which: Which) -> Halves {
 ///
 /// # Errors
 /// Fails if a handover cannot start now.
-pub(crate) fn give(cluster: &mut Cluster, which: Which) -> Result<(), Refusal> {
+pub(crate) fn give(cluster: &mut Cluster, which: GroupSelection) -> Result<(), HandoverRefusal> {
     if cluster.settings.failback == Failback::Legacy {
-        return Err(Refusal::LegacyFailback);
+        return Err(HandoverRefusal::LegacyFailback);
     }
     let halves = halves(which);
     if !halves.and(cluster.blocked_halves()).is_empty() {
-        return Err(Refusal::StopFailed);
+        return Err(HandoverRefusal::StopFailed);
     }
-    let Some(old) = cluster.old.as_mut() else { return Err(Refusal::PeerUnknown) };
+    let Some(old) = cluster.legacy.as_mut() else { return Err(HandoverRefusal::PeerUnknown) };
     let body = old.offer(halves, &cluster.clock)?;
-    cluster.say_old(body);
-    cluster.tell_standby(halves.in_our_words(), StandbyStep::Asked, false);
+    cluster.send_legacy(body);
+    cluster.emit_standby_event(halves.to_own_view(), StandbyStep::Asked, false);
     Ok(())
 }
 
@@ -42,33 +42,35 @@ pub(crate) fn give(cluster: &mut Cluster, which: Which) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// Fails if a handover cannot start now.
-pub(crate) fn take(cluster: &mut Cluster, which: Which) -> Result<(), Refusal> {
+pub(crate) fn take(cluster: &mut Cluster, which: GroupSelection) -> Result<(), HandoverRefusal> {
     if cluster.settings.failback == Failback::Legacy {
-        return Err(Refusal::LegacyFailback);
+        return Err(HandoverRefusal::LegacyFailback);
     }
     let now = cluster.clock.now;
-    let Some(old) = cluster.old.as_mut() else { return Err(Refusal::PeerUnknown) };
+    let Some(old) = cluster.legacy.as_mut() else { return Err(HandoverRefusal::PeerUnknown) };
     old.guard(&cluster.clock)?;
     old.requested = Some(now);
-    cluster.say_old(Body::Takeover { hold: halves(which).in_our_words() });
+    cluster.send_legacy(MessageBody::Takeover { hold: halves(which).to_own_view() });
     Ok(())
 }
 
 /// Whether the group is assigned to this node, or a pending request or handover may still bring it here.
 pub(crate) fn may_come(cluster: &Cluster, index: usize) -> bool {
-    cluster.old.as_ref().is_some_and(|old| {
-        old.requested.is_some() || old.handover != Handover::None || old.right.has(cluster.is_ours(index))
+    cluster.legacy.as_ref().is_some_and(|old| {
+        old.requested.is_some() || old.handover != LegacyHandover::None || old.assigned.has(cluster.is_ours(index))
     })
 }
 
 /// Whether the peer reports that it holds the group and is stable.
-pub(crate) fn has_it(cluster: &Cluster, index: usize) -> bool {
-    let said = cluster.old.as_ref().is_some_and(|old| old.claimed.has(cluster.is_ours(index)) && old.is_settled());
-    said && cluster.old_peer().is_some()
+pub(crate) fn peer_holds(cluster: &Cluster, index: usize) -> bool {
+    let said = cluster.legacy.as_ref().is_some_and(|old| old.claimed.has(cluster.is_ours(index)) && old.is_settled());
+    said && cluster.legacy_peer().is_some()
 }
 
 /// Whether the group is assigned to this node with no handover in progress.
 pub(crate) fn stays(cluster: &Cluster, index: usize) -> bool {
-    let still = |old: &crate::heartbeat::Old| old.handover == Handover::None && old.right.has(cluster.is_ours(index));
-    cluster.old_peer().is_some() && cluster.old.as_ref().is_some_and(still)
+    let still = |old: &crate::heartbeat::LegacyState| {
+        old.handover == LegacyHandover::None && old.assigned.has(cluster.is_ours(index))
+    };
+    cluster.legacy_peer().is_some() && cluster.legacy.as_ref().is_some_and(still)
 }

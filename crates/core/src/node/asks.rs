@@ -1,29 +1,30 @@
 //! The state of operator requests that are in progress.
 
-use crate::input::AskId;
+use crate::input::RequestId;
 use crate::names::{NodeName, Sequence};
-use crate::node::maintenance::Maintenance;
+use crate::node::maintenance::MaintenanceState;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A move request times out after this long without any start or stop of its groups.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
+pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Asks {
-    pub(crate) pending: Vec<Pending>,
+pub(crate) struct OperatorRequests {
+    pub(crate) pending: Vec<PendingMove>,
     /// A planned restart that waits for the peers' confirmation.
-    pub(crate) restart: Option<Restart>,
+    pub(crate) restart: Option<PendingRestart>,
     #[serde(default)]
-    pub(crate) halt: Option<Halt>,
+    #[serde(rename = "halt")]
+    pub(crate) maintenance: Option<PendingMaintenance>,
 }
 
 /// A move request that is in progress.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Pending {
-    pub(crate) id: AskId,
-    pub(crate) wanted: Wanted,
+pub(crate) struct PendingMove {
+    pub(crate) id: RequestId,
+    pub(crate) wanted: MoveDirection,
     /// The index of each group, and its epoch when the request arrived.
     pub(crate) groups: Vec<(usize, u64)>,
     pub(crate) deadline: Moment,
@@ -34,28 +35,28 @@ pub(crate) struct Pending {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Wanted {
+pub(crate) enum MoveDirection {
     Away,
     Here,
 }
 
 /// A maintenance request that waits for the peers' confirmation.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Halt {
-    pub(crate) id: AskId,
+pub(crate) struct PendingMaintenance {
+    pub(crate) id: RequestId,
     /// The number of the maintenance record to be confirmed.
     pub(crate) number: u64,
     pub(crate) asked: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
     pub(crate) living: Vec<NodeName>,
     /// The state to restore if a peer does not confirm.
-    pub(crate) before: Maintenance,
+    pub(crate) before: MaintenanceState,
 }
 
 /// A restart request that waits for the peers' confirmation.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Restart {
-    pub(crate) id: AskId,
+pub(crate) struct PendingRestart {
+    pub(crate) id: RequestId,
     pub(crate) within: Duration,
     pub(crate) asked: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.

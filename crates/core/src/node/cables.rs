@@ -2,38 +2,42 @@
 
 use super::media::Connectivity;
 use crate::cluster::Cluster;
-use crate::input::Place;
+use crate::input::AddressPlacement;
 use crate::names::{GroupId, LinkName};
 use crate::output::Event;
-use crate::outside::Power;
-use crate::peer::{Cut, Examination};
+use crate::outside::PowerSignal;
+use crate::peer::{HostCheckState, LinkCarrierLoss};
 use std::time::Duration;
 
 /// A flapping cable must stay up for this long before its next loss suggests a power failure of the peer.
-const HOLDS: Duration = Duration::from_secs(5);
+const STABLE_AFTER: Duration = Duration::from_secs(5);
 
 impl Cluster {
-    pub(crate) fn medium_changed(&mut self, link: LinkName, open: bool, why: String) {
-        let Some(medium) = self.media.links.get_mut(&link) else { return };
+    pub(crate) fn link_changed(&mut self, link: LinkName, open: bool, why: String) {
+        let Some(medium) = self.network.links.get_mut(&link) else { return };
         let changed = medium.open != open || medium.detail != why;
         // No heartbeats can be expected on a serial link whose other end has no power.
-        let returns = open && !medium.open && medium.power != Some(Power::Lost);
+        let returns = open && !medium.open && medium.power != Some(PowerSignal::Lost);
         medium.open = open;
         medium.detail.clone_from(&why);
         if returns {
-            self.media.reconnect(self.clock.now, self.deadtime());
+            self.network.reconnect(self.clock.now, self.deadtime());
         }
         if changed {
-            self.tell(if open { Event::MediumOpen { link } } else { Event::MediumFailed { link, why } });
+            self.emit(if open { Event::MediumOpen { link } } else { Event::MediumFailed { link, why } });
         }
     }
 
     /// Updates the interfaces that a group's service addresses belong to.
-    pub(crate) fn placed(&mut self, group: GroupId, Place { interfaces, lacks }: Place) {
+    pub(crate) fn on_placement_changed(
+        &mut self,
+        group: GroupId,
+        AddressPlacement { interfaces, lacks }: AddressPlacement,
+    ) {
         let Some(index) = self.index_of(group) else { return };
         let group = &mut self.groups[index];
         group.settings.interfaces = interfaces.iter().map(|(name, _)| name.clone()).collect();
-        group.lacks = lacks;
+        group.missing_interface = lacks;
         for (interface, carrier) in interfaces {
             self.carrier_changed(interface, carrier);
         }
@@ -47,30 +51,30 @@ impl Cluster {
         if !needed {
             return;
         }
-        let before = self.media.carriers.insert(interface.clone(), carrier);
+        let before = self.network.carriers.insert(interface.clone(), carrier);
         if before != Some(carrier) && (before.is_some() || !carrier) {
             if carrier {
-                if self.media.connected_since.is_none() {
-                    self.media.isolated_until = Some(self.clock.now);
-                    self.media.connectivity = Connectivity::Unchecked;
+                if self.network.connected_since.is_none() {
+                    self.network.isolated_until = Some(self.clock.now);
+                    self.network.connectivity = Connectivity::Unchecked;
                 }
-                self.media.reconnect(self.clock.now, self.deadtime());
+                self.network.reconnect(self.clock.now, self.deadtime());
             } else {
-                self.suspect_behind(&LinkName(interface.as_str().into()));
+                self.suspect_power_failure(&LinkName(interface.as_str().into()));
             }
-            self.tell(Event::Carrier { interface, carrier });
+            self.emit(Event::Carrier { interface, carrier });
         }
     }
 
     /// Records the peer's power state as signalled by a serial cable.
-    pub(crate) fn power_changed(&mut self, link: &LinkName, power: Power) {
-        let Some(medium) = self.media.links.get_mut(link) else { return };
-        medium.proven |= power == Power::Lost;
+    pub(crate) fn power_changed(&mut self, link: &LinkName, power: PowerSignal) {
+        let Some(medium) = self.network.links.get_mut(link) else { return };
+        medium.proven |= power == PowerSignal::Lost;
         match medium.power.replace(power) {
             before if before == Some(power) => {}
-            _ if power == Power::Lost => self.suspect_behind(link),
+            _ if power == PowerSignal::Lost => self.suspect_power_failure(link),
             // The cable was plugged in again, or the peer was powered on.
-            Some(Power::Lost) => self.media.reconnect(self.clock.now, self.deadtime()),
+            Some(PowerSignal::Lost) => self.network.reconnect(self.clock.now, self.deadtime()),
             _ => {}
         }
     }
@@ -79,14 +83,14 @@ impl Cluster {
     ///
     /// Service networks are exempt: their cable leads to a switch, and liveness requests would delay the release that
     /// the remaining link must carry.
-    fn suspect_behind(&mut self, link: &LinkName) {
+    fn suspect_power_failure(&mut self, link: &LinkName) {
         if self.groups.iter().any(|group| group.settings.interfaces.iter().any(|i| **i == *link.0)) {
             return;
         }
         let (now, pause) = (self.clock.now, self.keepalive());
         // Ignore a flapping cable. One earlier loss is tolerated, because that is normal while both nodes boot.
-        let (held, holds) = (now.since(self.media.reconnected), HOLDS.max(pause));
-        let losses = self.media.links.get_mut(link).map_or(0, |medium| {
+        let (held, holds) = (now.since(self.network.reconnected), STABLE_AFTER.max(pause));
+        let losses = self.network.links.get_mut(link).map_or(0, |medium| {
             let before = if held < holds { medium.losses } else { 0 };
             medium.losses = before.saturating_add(1);
             before
@@ -100,9 +104,10 @@ impl Cluster {
             return;
         }
         for peer in self.peers.values_mut() {
-            let heard_there = peer.links.sights.get(link).is_some_and(|sight| sight.up);
-            if heard_there && peer.links.cut.as_ref().is_none_or(|cut| now.since(cut.at) >= pause) {
-                peer.links.cut = Some(Cut { at: now, link: link.clone(), examination: Examination::Wanted });
+            let heard_there = peer.links.states.get(link).is_some_and(|sight| sight.up);
+            if heard_there && peer.links.carrier_loss.as_ref().is_none_or(|cut| now.since(cut.at) >= pause) {
+                peer.links.carrier_loss =
+                    Some(LinkCarrierLoss { at: now, link: link.clone(), host_check: HostCheckState::Wanted });
             }
         }
     }

@@ -19,9 +19,9 @@ const ALL_PROBED_AFTER: Duration = Duration::from_millis(2400);
 const REPORTED_FOR: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    pub(crate) fn settle_connectivity(&mut self) {
+    pub(crate) fn reconcile_connectivity(&mut self) {
         let (now, is_doubtful) = (self.clock.now, self.is_connectivity_doubtful());
-        self.media.connectivity = match self.media.connectivity {
+        self.network.connectivity = match self.network.connectivity {
             Connectivity::Unchecked if is_doubtful => Connectivity::Checking { since: now, cut_off: false },
             Connectivity::Checking { since, cut_off } => match self.reaches_neighbour(since) {
                 answer if is_doubtful && answer != Some(true) => {
@@ -36,25 +36,25 @@ impl Cluster {
 
     /// Returns whether the peer has been silent since this node regained its carrier, or took over on a timeout alone.
     fn is_connectivity_doubtful(&self) -> bool {
-        let can_check = self.settings.continuity && self.settings.outside && self.life.hands.up;
+        let can_check = self.settings.continuity && self.settings.outside && self.incarnation.hands.up;
         if !can_check {
             return false;
         }
         let Some(peer) = self.partner() else { return false };
         let has_taken = || self.groups.iter().any(|group| group.hold().is_some_and(|hold| hold.taken_from.is_some()));
         let is_doubtful = self.replugged_at(peer).is_some() || !peer.is_alive() && !peer.is_down() && has_taken();
-        is_doubtful && self.service_links().any(|link| self.media.works(link))
+        is_doubtful && self.service_links().any(|link| self.network.works(link))
     }
 
     fn replugged_at(&self, peer: &Peer) -> Option<Moment> {
-        self.media.isolated_until.filter(|at| peer.heard.last < Some(*at))
+        self.network.isolated_until.filter(|at| peer.heard.last < Some(*at))
     }
 
     /// Returns whether any neighbour answers, or `None` while that is unknown. Without known neighbours, the port is
     /// assumed to work.
     fn reaches_neighbour(&self, since: Moment) -> Option<bool> {
-        let outside = &self.media.outside;
-        if outside.looks.is_empty() || outside.hosts.keys().count() < outside.looks.len() {
+        let outside = &self.network.outside;
+        if outside.interfaces.is_empty() || outside.hosts.keys().count() < outside.interfaces.len() {
             return None;
         }
         let hosts = || outside.hosts.values().flatten();
@@ -68,15 +68,15 @@ impl Cluster {
     }
 
     pub(super) fn is_checking_connectivity(&self) -> bool {
-        matches!(self.media.connectivity, Connectivity::Checking { .. })
+        matches!(self.network.connectivity, Connectivity::Checking { .. })
     }
 
     pub(crate) fn is_cut_off_from_neighbours(&self) -> bool {
-        matches!(self.media.connectivity, Connectivity::Checking { cut_off: true, .. })
+        matches!(self.network.connectivity, Connectivity::Checking { cut_off: true, .. })
     }
 
     pub(crate) fn was_cut_off_lately(&self) -> bool {
-        match self.media.connectivity {
+        match self.network.connectivity {
             Connectivity::Unchecked => false,
             Connectivity::Checking { cut_off, .. } => cut_off,
             Connectivity::Reached { cut_off_until } => {
@@ -95,7 +95,7 @@ impl Cluster {
     /// one deadtime.
     pub(crate) fn port_blocked_until(&self, peer: &Peer) -> Option<Moment> {
         let latest = self.replugged_at(peer)? + BLOCKED_AT_MOST;
-        let until = match self.media.connectivity {
+        let until = match self.network.connectivity {
             Connectivity::Unchecked => return None,
             Connectivity::Checking { cut_off, .. } => cut_off.then_some(latest)?,
             Connectivity::Reached { cut_off_until } => latest.min(cut_off_until? + self.deadtime()),

@@ -2,12 +2,12 @@
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
-use crate::group::Group;
-use crate::job::Warmth;
+use crate::group::ManagedGroup;
+use crate::job::WarmState;
 use crate::message::NodeState;
-use crate::node::{Course, progress};
+use crate::node::{LifecycleStage, progress};
 use crate::output::{Event, Output};
-use crate::peer::Presence;
+use crate::peer::PeerPresence;
 use std::time::Duration;
 
 /// The bounds on how long to stay up after a shutdown notice, so that a legacy peer can request it again. That peer
@@ -17,52 +17,54 @@ const LINGER_MAX: Duration = Duration::from_secs(4);
 
 impl Cluster {
     /// Switches to `Active` once every peer has sent a heartbeat or has timed out.
-    pub(crate) fn know_own_state(&mut self) {
-        let accounted = self.peers.values().all(|p| p.presence != Presence::NeverHeard);
-        if self.life.state == NodeState::Up && accounted {
-            self.life.state = NodeState::Active;
-            self.tell(Event::LocalState { state: NodeState::Active });
+    pub(crate) fn update_local_state(&mut self) {
+        let accounted = self.peers.values().all(|p| p.presence != PeerPresence::NeverHeard);
+        if self.incarnation.state == NodeState::Up && accounted {
+            self.incarnation.state = NodeState::Active;
+            self.emit(Event::LocalState { state: NodeState::Active });
         }
     }
 
     /// Completes a shutdown: once all groups are released, sends the shutdown notice and exits.
-    pub(crate) fn farewell(&mut self) {
+    pub(crate) fn finish_shutdown(&mut self) {
         let waiting =
             |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Stopping);
-        let busy = |g: &Group| waiting(g.here()) || !Cluster::is_cold(g);
-        let (left, others): (Vec<&Group>, Vec<&Group>) =
+        let busy = |g: &ManagedGroup| waiting(g.claim_state()) || !Cluster::is_cold(g);
+        let (left, others): (Vec<&ManagedGroup>, Vec<&ManagedGroup>) =
             self.groups.iter().filter(|g| busy(g)).partition(|g| self.is_maintained(g.settings.id));
         let waits = || !others.is_empty() || self.is_promising() || left.is_empty() && self.is_handing_over();
-        if !self.life.is_leaving() || self.life.has_ended() || waits() {
+        if !self.incarnation.is_leaving() || self.incarnation.has_ended() || waits() {
             return;
         }
         if !left.is_empty() {
             return self.leave_for_maintenance();
         }
-        match self.life.course {
-            Course::Farewell { until } if !self.clock.due(until) => return,
-            Course::Farewell { .. } => {}
+        match self.incarnation.stage {
+            LifecycleStage::Lingering { until } if !self.clock.due(until) => return,
+            LifecycleStage::Lingering { .. } => {}
             _ => {
-                self.say_status();
-                if self.groups.iter().all(|g| g.here() != ClaimState::Blocked) {
-                    self.say_goodbye();
-                    if self.old_peer().is_some() {
+                self.send_heartbeat();
+                if self.groups.iter().all(|g| g.claim_state() != ClaimState::Blocked) {
+                    self.send_shutdown_notice();
+                    if self.legacy_peer().is_some() {
                         // Keep sending heartbeats for a while, so that the legacy peer can detect a lost notice and
                         // request it again.
                         let patience = self.keepalive().saturating_mul(2);
                         let until = self.clock.now + patience.clamp(LINGER_MIN, LINGER_MAX);
-                        self.life.course = Course::Farewell { until };
+                        self.incarnation.stage = LifecycleStage::Lingering { until };
                         return;
                     }
                 }
             }
         }
         progress::finish_all(self, "this node is shutting down");
-        let stuck = |g: &&Group| g.here() == ClaimState::Blocked || g.settings.warm && g.warm.state == Warmth::Stuck;
+        let stuck = |g: &&ManagedGroup| {
+            g.claim_state() == ClaimState::Blocked || g.settings.warm && g.warm.state == WarmState::Stuck
+        };
         let blocked = self.groups.iter().filter(stuck);
         let left: Vec<String> = blocked.map(|g| g.settings.key.clone()).collect();
-        self.tell(if left.is_empty() { Event::ShutdownDone } else { Event::ShutdownIncomplete { left } });
+        self.emit(if left.is_empty() { Event::ShutdownDone } else { Event::ShutdownIncomplete { left } });
         self.outbox.push(Output::Exit);
-        self.life.course = Course::Ended;
+        self.incarnation.stage = LifecycleStage::Ended;
     }
 }

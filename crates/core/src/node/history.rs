@@ -1,6 +1,6 @@
 //! The retransmission buffer: sent messages that a legacy peer may request again.
 
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::Sequence;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,7 @@ const KEPT_MAX: usize = 500;
 /// groups.
 const WEIGHT_MAX: usize = 20_000;
 /// Minimum interval between two retransmissions of the same message.
-const AGAIN: Duration = Duration::from_millis(240);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(240);
 /// One request gets this many messages at most.
 const PER_REQUEST: u64 = 50;
 /// Maximum number of responses to all peers per [`WINDOW`], so that a flood of requests is not amplified. The window is
@@ -23,7 +23,7 @@ const WINDOW: Duration = Duration::from_millis(250);
 
 /// The response to a retransmission request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Again {
+pub(crate) enum RetransmitResponse {
     /// Send this message again, unchanged.
     Say(Box<Message>),
     /// The message is no longer buffered. The string is the reason as the legacy protocol spells it.
@@ -31,7 +31,7 @@ pub(crate) enum Again {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Kept {
+struct BufferedMessage {
     number: u64,
     message: Message,
     said_again: Option<Moment>,
@@ -39,19 +39,19 @@ struct Kept {
 
 /// The most recent messages of this incarnation, oldest first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct History {
-    kept: VecDeque<Kept>,
+pub(crate) struct RetransmitBuffer {
+    kept: VecDeque<BufferedMessage>,
     weight: usize,
     window: Moment,
     given: u32,
 }
 
-impl History {
+impl RetransmitBuffer {
     /// Buffers a message that has a sequence number, evicting the oldest ones if necessary.
     pub(crate) fn keep(&mut self, message: &Message) {
         let Some(number) = message.sequence else { return };
         self.weight += weight(message);
-        self.kept.push_back(Kept { number: number.0, message: message.clone(), said_again: None });
+        self.kept.push_back(BufferedMessage { number: number.0, message: message.clone(), said_again: None });
         while self.kept.len() > KEPT_MAX || (self.weight > WEIGHT_MAX && self.kept.len() > 1) {
             let Some(oldest) = self.kept.pop_front() else { return };
             self.weight = self.weight.saturating_sub(weight(&oldest.message));
@@ -66,13 +66,13 @@ impl History {
 
     /// Returns the responses to a retransmission request. `said` is the first and last sequence number of this
     /// incarnation.
-    pub(crate) fn again(
+    pub(crate) fn retransmit(
         &mut self,
         from: Sequence,
         to: Sequence,
         said: (Sequence, Sequence),
         now: Moment,
-    ) -> Vec<Again> {
+    ) -> Vec<RetransmitResponse> {
         if now.since(self.window) >= WINDOW {
             self.window = now;
             self.given = 0;
@@ -83,7 +83,7 @@ impl History {
             if self.given >= PER_WINDOW {
                 break;
             }
-            if let Some(answer) = self.one_again(number, said.0, now) {
+            if let Some(answer) = self.retransmit_one(number, said.0, now) {
                 self.given += 1;
                 answers.push(answer);
             }
@@ -91,26 +91,26 @@ impl History {
         answers
     }
 
-    fn one_again(&mut self, number: u64, first: Sequence, now: Moment) -> Option<Again> {
+    fn retransmit_one(&mut self, number: u64, first: Sequence, now: Moment) -> Option<RetransmitResponse> {
         let oldest = self.kept.front().map(|k| k.number);
         let found = self.kept.binary_search_by_key(&number, |k| k.number).ok();
         match found.and_then(|index| self.kept.get_mut(index)) {
-            Some(kept) if kept.said_again.is_some_and(|at| now.since(at) < AGAIN) => None,
+            Some(kept) if kept.said_again.is_some_and(|at| now.since(at) < RETRANSMIT_INTERVAL) => None,
             Some(kept) => {
                 kept.said_again = Some(now);
-                Some(Again::Say(Box::new(kept.message.clone())))
+                Some(RetransmitResponse::Say(Box::new(kept.message.clone())))
             }
             None if number < first.0 || oldest.is_none_or(|oldest| number < oldest) => {
-                Some(Again::Gone(Sequence(number), "seqno too low"))
+                Some(RetransmitResponse::Gone(Sequence(number), "seqno too low"))
             }
-            None => Some(Again::Gone(Sequence(number), "seqno not found")),
+            None => Some(RetransmitResponse::Gone(Sequence(number), "seqno not found")),
         }
     }
 }
 
 fn weight(message: &Message) -> usize {
     match &message.body {
-        Body::Status { beat: Some(beat), .. } => 1 + beat.claims.len() + beat.hears.len(),
+        MessageBody::Status { beat: Some(beat), .. } => 1 + beat.claims.len() + beat.acks.len(),
         _ => 1,
     }
 }

@@ -6,7 +6,7 @@
 pub(crate) mod asking;
 mod course;
 
-use crate::beat::Pause;
+use crate::beat::MaintenanceRecord;
 use crate::names::GroupId;
 use crate::time::{Moment, ms32};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ const NUMBER_MAX: u64 = 1 << 40;
 
 /// This node's view of the cluster-wide maintenance.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Maintenance {
+pub(crate) struct MaintenanceState {
     /// The number of the record. A record with a higher number replaces it.
     number: u64,
     /// The time at which this node applied the record.
@@ -37,14 +37,14 @@ pub(crate) struct Maintenance {
     /// The groups under maintenance. Empty means all groups.
     groups: Vec<GroupId>,
     why: String,
-    stage: Stage,
+    stage: MaintenanceStage,
     /// Every peer has confirmed that the maintenance is over.
     #[serde(default)]
     known: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-enum Stage {
+enum MaintenanceStage {
     #[default]
     Over,
     On,
@@ -54,7 +54,7 @@ enum Stage {
 
 /// The node that sends the notification about a new maintenance record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Teller {
+enum NotifyingNode {
     /// This node, which received the command.
     Here,
     Another,
@@ -62,9 +62,9 @@ enum Teller {
     Later,
 }
 
-impl Maintenance {
+impl MaintenanceState {
     fn is_on(&self) -> bool {
-        self.stage != Stage::Over
+        self.stage != MaintenanceStage::Over
     }
 
     pub(crate) fn covers(&self, group: GroupId) -> bool {
@@ -72,10 +72,10 @@ impl Maintenance {
     }
 
     /// Returns the record to send to peers, with times relative to `now`.
-    fn pause(&self, now: Moment) -> Pause {
+    fn to_record(&self, now: Moment) -> MaintenanceRecord {
         let left = |until: Moment| ms32(until.since(now));
         let left_ms = if self.is_on() { left(self.until) } else { 0 };
-        Pause {
+        MaintenanceRecord {
             number: self.number,
             left_ms,
             echo_ms: left(self.echo),

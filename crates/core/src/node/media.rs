@@ -1,9 +1,9 @@
 //! The state of this node's links and interfaces.
 
 use crate::names::{LinkName, NodeName};
-use crate::outside::Power;
-use crate::question::Outsider;
-use crate::table::Table;
+use crate::outside::PowerSignal;
+use crate::question::ExternalHost;
+use crate::table::SmallMap;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -16,11 +16,11 @@ const STRANGERS_MAX: usize = 16;
 const SEEN_MAX: usize = 8;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Media {
-    pub(crate) links: Table<LinkName, Medium>,
+pub(crate) struct LocalNetwork {
+    pub(crate) links: SmallMap<LinkName, LocalLink>,
     /// The carrier state of the interfaces of links and service addresses. An unlisted interface is assumed to have
     /// carrier.
-    pub(crate) carriers: Table<String, bool>,
+    pub(crate) carriers: SmallMap<String, bool>,
     /// The time since which at least one link has been open and had carrier.
     pub(crate) connected_since: Option<Moment>,
     /// The last time that a link opened, or regained its carrier or the peer's power signal.
@@ -33,7 +33,7 @@ pub(crate) struct Media {
     pub(crate) awaited_since: Moment,
     /// The neighbours that are being probed, with their results.
     #[serde(default)]
-    pub(crate) outside: Outside,
+    pub(crate) outside: NeighbourProbes,
     #[serde(default)]
     pub(super) connectivity: Connectivity,
     /// Interfaces on which the network answers ARP from a cache, so that a reply does not prove that a host is up.
@@ -44,12 +44,12 @@ pub(crate) struct Media {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Medium {
+pub(crate) struct LocalLink {
     pub(crate) open: bool,
     pub(crate) detail: String,
     /// The peer's power state as signalled by a serial cable, if it was reported.
     #[serde(default)]
-    pub(crate) power: Option<Power>,
+    pub(crate) power: Option<PowerSignal>,
     /// The power signal has dropped at least once, so it works. A port without that line always shows it as up.
     #[serde(default)]
     pub(crate) proven: bool,
@@ -60,9 +60,10 @@ pub(crate) struct Medium {
 
 /// The interfaces on which the hands process probes neighbours, and the results for each.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Outside {
-    pub(super) looks: Vec<String>,
-    pub(super) hosts: Table<String, Vec<Outsider>>,
+pub(crate) struct NeighbourProbes {
+    #[serde(rename = "looks")]
+    pub(super) interfaces: Vec<String>,
+    pub(super) hosts: SmallMap<String, Vec<ExternalHost>>,
 }
 
 /// Whether any neighbour answers this node while its peer is silent (connectivity.rs).
@@ -80,33 +81,33 @@ pub(super) enum Connectivity {
     },
 }
 
-impl Outside {
+impl NeighbourProbes {
     /// Discards the probes and their results, after a restart of the hands process or a stall.
     pub(crate) fn forget(&mut self) {
-        *self = Outside::default();
+        *self = NeighbourProbes::default();
     }
 
-    pub(super) fn seen(&self) -> impl Iterator<Item = &Outsider> {
+    pub(super) fn seen(&self) -> impl Iterator<Item = &ExternalHost> {
         self.hosts.values().flatten().take(SEEN_MAX)
     }
 }
 
-impl Media {
-    pub(crate) fn unopened(links: &[LinkName], now: Moment) -> Media {
+impl LocalNetwork {
+    pub(crate) fn unopened(links: &[LinkName], now: Moment) -> LocalNetwork {
         let unopened = |link: &LinkName| {
             (
                 link.clone(),
-                Medium { open: false, detail: "not opened yet".into(), power: None, proven: false, losses: 0 },
+                LocalLink { open: false, detail: "not opened yet".into(), power: None, proven: false, losses: 0 },
             )
         };
-        Media {
+        LocalNetwork {
             links: links.iter().map(unopened).collect(),
-            carriers: Table::new(),
+            carriers: SmallMap::new(),
             connected_since: None,
             reconnected: now,
             isolated_until: None,
             awaited_since: now,
-            outside: Outside::default(),
+            outside: NeighbourProbes::default(),
             connectivity: Connectivity::Unchecked,
             arp_cached: BTreeSet::new(),
             strangers: BTreeSet::new(),
@@ -114,13 +115,13 @@ impl Media {
     }
 
     /// Returns whether the interface is known to have no carrier.
-    pub(crate) fn is_uncabled(&self, interface: &str) -> bool {
+    pub(crate) fn lacks_carrier(&self, interface: &str) -> bool {
         self.carriers.iter().any(|(known, carrier)| !carrier && known == interface)
     }
 
     /// Returns whether the link is open and has carrier.
     pub(crate) fn works(&self, link: &LinkName) -> bool {
-        self.links.get(link).is_some_and(|medium| medium.open) && !self.is_uncabled(&link.0)
+        self.links.get(link).is_some_and(|medium| medium.open) && !self.lacks_carrier(&link.0)
     }
 
     /// Updates the time since which at least one link has worked.

@@ -1,32 +1,33 @@
 //! Tracks which ping nodes this node reaches.
 
-use crate::clock::Clock;
+use crate::clock::CoreClock;
 use crate::names::NodeName;
-use crate::peer::Silence;
+use crate::peer::SilenceTimer;
 use crate::status::PingStatus;
-use crate::table::Table;
+use crate::table::SmallMap;
 use crate::time::Moment;
 use crate::time::ms;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Pings {
-    hosts: Table<NodeName, Ping>,
+pub(crate) struct PingNodes {
+    hosts: SmallMap<NodeName, PingNodeState>,
     /// A ping node has died, and the new count has not yet been sent to a legacy peer's ipfail.
     pub(crate) changed: bool,
 }
 
 /// The state of one ping node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Ping {
+struct PingNodeState {
     last: Option<Moment>,
-    silence: Silence,
-    sight: Sight,
+    silence: SilenceTimer,
+    #[serde(rename = "sight")]
+    liveness: PingLiveness,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Sight {
+enum PingLiveness {
     /// The ping node has neither answered nor timed out since the daemon started.
     Waiting,
     Alive,
@@ -34,26 +35,29 @@ enum Sight {
     Dead,
 }
 
-impl Pings {
-    pub(crate) fn starting(hosts: &[NodeName], now: Moment) -> Pings {
-        let waiting = Ping { last: None, silence: Silence::starting(now), sight: Sight::Waiting };
-        Pings { hosts: hosts.iter().map(|name| (name.clone(), waiting)).collect(), changed: false }
+impl PingNodes {
+    pub(crate) fn starting(hosts: &[NodeName], now: Moment) -> PingNodes {
+        let waiting =
+            PingNodeState { last: None, silence: SilenceTimer::starting(now), liveness: PingLiveness::Waiting };
+        PingNodes { hosts: hosts.iter().map(|name| (name.clone(), waiting)).collect(), changed: false }
     }
 
     /// Records a ping reply. Returns true if the host was not alive before.
     pub(crate) fn answered(&mut self, host: &NodeName, now: Moment) -> bool {
         let Some(ping) = self.hosts.get_mut(host) else { return false };
-        let before =
-            std::mem::replace(ping, Ping { last: Some(now), silence: Silence::starting(now), sight: Sight::Alive });
-        before.sight != Sight::Alive
+        let before = std::mem::replace(
+            ping,
+            PingNodeState { last: Some(now), silence: SilenceTimer::starting(now), liveness: PingLiveness::Alive },
+        );
+        before.liveness != PingLiveness::Alive
     }
 
     /// Marks the hosts that have not answered for `limit` as dead, and returns them.
-    pub(crate) fn drop_silent(&mut self, limit: Duration, clock: &Clock) -> Vec<NodeName> {
+    pub(crate) fn drop_silent(&mut self, limit: Duration, clock: &CoreClock) -> Vec<NodeName> {
         let mut dead = Vec::new();
-        for (host, ping) in self.hosts.iter_mut().filter(|(_, ping)| ping.sight != Sight::Dead) {
+        for (host, ping) in self.hosts.iter_mut().filter(|(_, ping)| ping.liveness != PingLiveness::Dead) {
             if clock.due(ping.silence.reaches(limit)) {
-                ping.sight = Sight::Dead;
+                ping.liveness = PingLiveness::Dead;
                 dead.push(host.clone());
             }
         }
@@ -62,13 +66,13 @@ impl Pings {
     }
 
     /// Discounts a stall of this node, during which no reply could be received.
-    pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
-        self.hosts.values_mut().for_each(|ping| ping.silence.excuse(now, stall, long));
+    pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
+        self.hosts.values_mut().for_each(|ping| ping.silence.discount_stall(now, stall, long));
     }
 
     /// Returns the number of ping nodes that are alive.
     pub(crate) fn reached(&self) -> usize {
-        self.hosts.values().filter(|ping| ping.sight == Sight::Alive).count()
+        self.hosts.values().filter(|ping| ping.liveness == PingLiveness::Alive).count()
     }
 
     pub(crate) fn all_answer(&self) -> bool {
@@ -83,7 +87,7 @@ impl Pings {
     /// Returns the number of live ping nodes. `None` if there are no ping nodes, or until each has answered or timed
     /// out.
     pub(crate) fn count(&self) -> Option<u16> {
-        if self.hosts.is_empty() || self.hosts.values().any(|ping| ping.sight == Sight::Waiting) {
+        if self.hosts.is_empty() || self.hosts.values().any(|ping| ping.liveness == PingLiveness::Waiting) {
             return None;
         }
         Some(u16::try_from(self.reached()).unwrap_or(u16::MAX))
@@ -92,6 +96,6 @@ impl Pings {
     pub(crate) fn status(&self, host: &NodeName, now: Moment) -> Option<PingStatus> {
         let ping = self.hosts.get(host)?;
         let last_answer_ms = ping.last.map(|at| ms(now.since(at)));
-        Some(PingStatus { name: host.clone(), alive: ping.sight == Sight::Alive, last_answer_ms })
+        Some(PingStatus { name: host.clone(), alive: ping.liveness == PingLiveness::Alive, last_answer_ms })
     }
 }

@@ -2,20 +2,20 @@
 
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
-use crate::command::Command::{Reload, ShowStatus};
-use crate::copies::Replica;
-use crate::group::Order;
-use crate::group::safety::{self, Doubt};
+use crate::command::SuggestedCommand::{Reload, ShowStatus};
+use crate::copies::LocalReplica;
+use crate::group::MoveOrder;
+use crate::group::safety::{self, StartBlocker};
 use crate::heartbeat::operator as heartbeat;
-use crate::input::Answer;
-use crate::node::asks::{PATIENCE, Pending, Wanted};
+use crate::input::ClusterResponse;
+use crate::node::asks::{MOVE_TIMEOUT, MoveDirection, PendingMove};
 use crate::node::unable::{replica_not_ready, why_nobody};
 use crate::output::Output;
 use crate::peer::Peer;
-use crate::question::{Known, Wire};
+use crate::question::{ArpProbeProgress, ArpProbeResult};
 use crate::time::Moment;
 
-enum Progress {
+enum MoveProgress {
     Waiting,
     Reached,
     Failed(String),
@@ -23,31 +23,31 @@ enum Progress {
 
 impl Cluster {
     /// Responds to the requests that have succeeded, failed or timed out. Returns true if any did not succeed.
-    pub(crate) fn settle_asks(&mut self) -> bool {
+    pub(crate) fn reconcile_requests(&mut self) -> bool {
         let (mut index, mut refused) = (0, false);
-        while index < self.asks.pending.len() {
-            if self.asks.pending[index].groups.iter().any(|(group, _)| is_worked_on(self, *group)) {
-                self.asks.pending[index].worked_on = self.clock.now;
+        while index < self.requests.pending.len() {
+            if self.requests.pending[index].groups.iter().any(|(group, _)| is_worked_on(self, *group)) {
+                self.requests.pending[index].worked_on = self.clock.now;
             }
-            match progress(self, &self.asks.pending[index]) {
-                Progress::Waiting => index += 1,
-                Progress::Reached => {
-                    let ask = self.asks.pending.swap_remove(index);
+            match progress(self, &self.requests.pending[index]) {
+                MoveProgress::Waiting => index += 1,
+                MoveProgress::Reached => {
+                    let ask = self.requests.pending.swap_remove(index);
                     // A group that was already starting has not consumed its order. Clear it, or it would pull the
                     // group back after a later move.
-                    for (group, _) in ask.groups.iter().filter(|_| ask.wanted == Wanted::Here) {
+                    for (group, _) in ask.groups.iter().filter(|_| ask.wanted == MoveDirection::Here) {
                         let order = &mut self.groups[*group].order;
-                        *order = order.take().filter(|order| *order != Order::Here);
+                        *order = order.take().filter(|order| *order != MoveOrder::Here);
                     }
-                    let said = said(self, &ask);
-                    self.outbox.push(Output::Answer { id: ask.id, answer: Answer::Done { said } });
+                    let said = success_message(self, &ask);
+                    self.outbox.push(Output::Answer { id: ask.id, answer: ClusterResponse::Done { said } });
                 }
-                Progress::Failed(why) => {
-                    let ask = self.asks.pending.swap_remove(index);
+                MoveProgress::Failed(why) => {
+                    let ask = self.requests.pending.swap_remove(index);
                     for (group, _) in &ask.groups {
                         self.groups[*group].order = None;
                     }
-                    self.outbox.push(Output::Answer { id: ask.id, answer: Answer::Refused { why } });
+                    self.outbox.push(Output::Answer { id: ask.id, answer: ClusterResponse::Refused { why } });
                     refused = true;
                 }
             }
@@ -56,25 +56,25 @@ impl Cluster {
     }
 }
 
-fn progress(cluster: &Cluster, ask: &Pending) -> Progress {
+fn progress(cluster: &Cluster, ask: &PendingMove) -> MoveProgress {
     let mut reached = true;
     for (index, epoch) in &ask.groups {
         let step = match ask.wanted {
-            Wanted::Away => away(cluster, *index, *epoch),
-            Wanted::Here => here(cluster, *index),
+            MoveDirection::Away => away(cluster, *index, *epoch),
+            MoveDirection::Here => here(cluster, *index),
         };
         match step {
-            Progress::Failed(why) => return Progress::Failed(why),
-            Progress::Waiting => reached = false,
-            Progress::Reached => {}
+            MoveProgress::Failed(why) => return MoveProgress::Failed(why),
+            MoveProgress::Waiting => reached = false,
+            MoveProgress::Reached => {}
         }
     }
     if reached {
-        Progress::Reached
-    } else if cluster.clock.due(ask.deadline.max(ask.worked_on + PATIENCE)) {
-        Progress::Failed(format!("timed out waiting for the move to finish; see `{ShowStatus}`"))
+        MoveProgress::Reached
+    } else if cluster.clock.due(ask.deadline.max(ask.worked_on + MOVE_TIMEOUT)) {
+        MoveProgress::Failed(format!("timed out waiting for the move to finish; see `{ShowStatus}`"))
     } else {
-        Progress::Waiting
+        MoveProgress::Waiting
     }
 }
 
@@ -82,30 +82,30 @@ fn progress(cluster: &Cluster, ask: &Pending) -> Progress {
 fn is_worked_on(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let theirs = cluster.peers.values().filter_map(|peer| peer.claim(group.settings.id)).map(|claim| claim.state);
-    let ours = group.job.is_some().then(|| group.here());
+    let ours = group.job.is_some().then(|| group.claim_state());
     theirs.chain(ours).any(|state| matches!(state, ClaimState::Starting | ClaimState::Stopping))
 }
 
-fn away(cluster: &Cluster, index: usize, epoch: u64) -> Progress {
+fn away(cluster: &Cluster, index: usize, epoch: u64) -> MoveProgress {
     let group = &cluster.groups[index];
     let taken = |p: &Peer| p.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Running);
-    match group.here() {
+    match group.claim_state() {
         ClaimState::Blocked => {
-            Progress::Failed(format!("{} could not be stopped: {}", group.settings.label(), group.account.why))
+            MoveProgress::Failed(format!("{} could not be stopped: {}", group.settings.label(), group.explanation.why))
         }
         // The group has come back in a new epoch. The reason for that start explains why the move failed.
         ClaimState::Running if group.epochs.known > epoch => {
-            Progress::Failed(format!("{} is back on this node: {}", group.settings.label(), group.account.why))
+            MoveProgress::Failed(format!("{} is back on this node: {}", group.settings.label(), group.explanation.why))
         }
         ClaimState::Starting | ClaimState::Running if group.epochs.known == epoch && lost_target(cluster, index) => {
-            Progress::Failed(why_nobody(cluster, index))
+            MoveProgress::Failed(why_nobody(cluster, index))
         }
-        ClaimState::Idle if cluster.peers.values().any(taken) => Progress::Reached,
-        ClaimState::Idle if heartbeat::has_it(cluster, index) => Progress::Reached,
+        ClaimState::Idle if cluster.peers.values().any(taken) => MoveProgress::Reached,
+        ClaimState::Idle if heartbeat::peer_holds(cluster, index) => MoveProgress::Reached,
         ClaimState::Running if heartbeat::stays(cluster, index) => {
-            Progress::Failed("the peer did not take over the group (see its log); nothing has changed".into())
+            MoveProgress::Failed("the peer did not take over the group (see its log); nothing has changed".into())
         }
-        _ => Progress::Waiting,
+        _ => MoveProgress::Waiting,
     }
 }
 
@@ -114,42 +114,48 @@ fn away(cluster: &Cluster, index: usize, epoch: u64) -> Progress {
 fn lost_target(cluster: &Cluster, index: usize) -> bool {
     let group = &cluster.groups[index];
     let target = group.ordered_to().and_then(|to| cluster.peers.get(to));
-    cluster.old_peer().is_none() && target.is_none_or(|peer| !peer.is_fit(group.settings.id))
+    cluster.legacy_peer().is_none() && target.is_none_or(|peer| !peer.is_fit(group.settings.id))
 }
 
-fn here(cluster: &Cluster, index: usize) -> Progress {
+fn here(cluster: &Cluster, index: usize) -> MoveProgress {
     let group = &cluster.groups[index];
     let stuck = cluster.peers.values().find(|peer| peer.is_alive() && peer.is_blocked(group.settings.id));
-    if let (ClaimState::Want, Some(peer)) = (group.here(), stuck) {
-        let doubt = Doubt::Blocked { on: peer.name.clone(), alive: true };
-        return Progress::Failed(format!("{}: {doubt}", group.settings.label()));
+    if let (ClaimState::Want, Some(peer)) = (group.claim_state(), stuck) {
+        let doubt = StartBlocker::Blocked { on: peer.name.clone(), alive: true };
+        return MoveProgress::Failed(format!("{}: {doubt}", group.settings.label()));
     }
-    match (&group.failures.failed, group.here()) {
-        (_, ClaimState::Running) => Progress::Reached,
-        (_, ClaimState::Blocked) => {
-            Progress::Failed(format!("{} is blocked by a failed stop: {}", group.settings.label(), group.account.why))
-        }
+    match (&group.failures.failed, group.claim_state()) {
+        (_, ClaimState::Running) => MoveProgress::Reached,
+        (_, ClaimState::Blocked) => MoveProgress::Failed(format!(
+            "{} is blocked by a failed stop: {}",
+            group.settings.label(),
+            group.explanation.why
+        )),
         (Some(failed), _) => {
-            Progress::Failed(format!("{} failed on this node: {}", group.settings.label(), failed.why))
+            MoveProgress::Failed(format!("{} failed on this node: {}", group.settings.label(), failed.why))
         }
-        (_, ClaimState::Want) if cluster.is_kept_off_by_wire(index) => Progress::Failed(address_in_use(cluster, index)),
-        (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => Progress::Failed(doubt.to_string()),
-        (_, ClaimState::Want) if let Some(doubt) = lasting_doubt(cluster, index) => Progress::Failed(doubt.to_string()),
-        _ if let Some(why) = cluster.why_outdated(index) => Progress::Failed(why),
-        _ if let Some(blocker) = cluster.switchover_blocker(index) => Progress::Failed(replica_not_ready(blocker)),
-        _ if cluster.old_peer().is_some() && !heartbeat::may_come(cluster, index) => {
-            Progress::Failed("the peer did not release the group (see its log); nothing has changed".into())
+        (_, ClaimState::Want) if cluster.is_blocked_by_arp_reply(index) => {
+            MoveProgress::Failed(address_in_use(cluster, index))
         }
-        _ => Progress::Waiting,
+        (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => MoveProgress::Failed(doubt.to_string()),
+        (_, ClaimState::Want) if let Some(doubt) = lasting_blocker(cluster, index) => {
+            MoveProgress::Failed(doubt.to_string())
+        }
+        _ if let Some(why) = cluster.why_replica_is_stale(index) => MoveProgress::Failed(why),
+        _ if let Some(blocker) = cluster.switchover_blocker(index) => MoveProgress::Failed(replica_not_ready(blocker)),
+        _ if cluster.legacy_peer().is_some() && !heartbeat::may_come(cluster, index) => {
+            MoveProgress::Failed("the peer did not release the group (see its log); nothing has changed".into())
+        }
+        _ => MoveProgress::Waiting,
     }
 }
 
 /// Builds the refusal for a service address that still answers. An ARP cache can cause that, unless the service
 /// responds too.
 fn address_in_use(cluster: &Cluster, index: usize) -> String {
-    let why = cluster.groups[index].account.refusal.as_deref().unwrap_or("another host has the service address");
-    match cluster.wire(index) {
-        Known::Said(Wire::Answered { serves: Some(true), .. }) => why.to_owned(),
+    let why = cluster.groups[index].explanation.refusal.as_deref().unwrap_or("another host has the service address");
+    match cluster.arp_result(index) {
+        ArpProbeProgress::Said(ArpProbeResult::Answered { serves: Some(true), .. }) => why.to_owned(),
         _ => format!(
             "{why}. If that host is powered off, a switch is answering from its ARP cache: add `#@ probe off` \
              to ha.cf, then run `{Reload}`"
@@ -159,25 +165,27 @@ fn address_in_use(cluster: &Cluster, index: usize) -> String {
 
 /// Returns an obstacle that waiting will not clear: a missing write grant, fence or quorum, or a peer that does not
 /// receive our heartbeats.
-fn lasting_doubt(cluster: &Cluster, index: usize) -> Option<Doubt> {
+fn lasting_blocker(cluster: &Cluster, index: usize) -> Option<StartBlocker> {
     // A peer that receives no heartbeats gets one deadtime to lose quorum and stop its groups by itself.
     let waited = asked_at(cluster, index).is_some_and(|at| cluster.clock.due(at + cluster.deadtime()));
     match safety::examine(cluster, index).err()? {
-        doubt @ (Doubt::NoRight { .. } | Doubt::Unfenced { .. }) => Some(doubt).filter(|doubt| !doubt.is_passing()),
-        doubt @ Doubt::NeedsLease { .. } => Some(doubt),
-        Doubt::Held { by } | Doubt::NotConfirmed { by } | Doubt::WishedBy { by } if waited => {
+        doubt @ (StartBlocker::NoWriteGrant { .. } | StartBlocker::Unfenced { .. }) => {
+            Some(doubt).filter(|doubt| !doubt.is_transient())
+        }
+        doubt @ StartBlocker::NeedsLease { .. } => Some(doubt),
+        StartBlocker::Held { by } | StartBlocker::NotConfirmed { by } | StartBlocker::WantedBy { by } if waited => {
             let is_deaf = |peer: &Peer| cluster.known_to_hear_us(peer) == Some(false);
-            cluster.peers.get(&by).is_some_and(is_deaf).then_some(Doubt::Deaf { node: by })
+            cluster.peers.get(&by).is_some_and(is_deaf).then_some(StartBlocker::Deaf { node: by })
         }
         _ => None,
     }
 }
 
-fn said(cluster: &Cluster, ask: &Pending) -> String {
+fn success_message(cluster: &Cluster, ask: &PendingMove) -> String {
     let name = |i: usize| {
         let group = &cluster.groups[i];
         let holds = |p: &&Peer| {
-            p.holds(group.settings.id) || heartbeat::has_it(cluster, i) && cluster.old_peer() == Some(&p.name)
+            p.holds(group.settings.id) || heartbeat::peer_holds(cluster, i) && cluster.legacy_peer() == Some(&p.name)
         };
         let owner = cluster.peers.values().find(holds).map_or(&cluster.settings.me, |p| &p.name);
         format!("{} runs on {owner}", group.settings.label())
@@ -187,14 +195,15 @@ fn said(cluster: &Cluster, ask: &Pending) -> String {
 
 /// Refuses all pending requests, so that no client is left waiting when the daemon exits.
 pub(crate) fn finish_all(cluster: &mut Cluster, why: &str) {
-    let handlers = cluster.groups.iter_mut().filter_map(|group| group.copy.as_mut()).flat_map(Replica::take_handlers);
-    for id in cluster.asks.pending.drain(..).map(|ask| ask.id).chain(handlers) {
-        cluster.outbox.push(Output::Answer { id, answer: Answer::Refused { why: why.to_owned() } });
+    let handlers =
+        cluster.groups.iter_mut().filter_map(|group| group.replica.as_mut()).flat_map(LocalReplica::take_handlers);
+    for id in cluster.requests.pending.drain(..).map(|ask| ask.id).chain(handlers) {
+        cluster.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why: why.to_owned() } });
     }
 }
 
 /// Returns the arrival time of the oldest pending request for the group.
 pub(crate) fn asked_at(cluster: &Cluster, index: usize) -> Option<Moment> {
-    let about = |ask: &&Pending| ask.groups.iter().any(|(group, _)| *group == index);
-    cluster.asks.pending.iter().filter(about).map(|ask| ask.deadline - PATIENCE).min()
+    let about = |ask: &&PendingMove| ask.groups.iter().any(|(group, _)| *group == index);
+    cluster.requests.pending.iter().filter(about).map(|ask| ask.deadline - MOVE_TIMEOUT).min()
 }

@@ -3,25 +3,27 @@
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::names::NodeName;
-use crate::peer::{Dialect, Peer, Presence};
-use crate::question::{Known, Wire};
-use crate::status::{Elsewhere, GroupStatus, LinkStatus, MediumStatus, NodeStatus, SilenceStatus, Status};
+use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use crate::question::{ArpProbeProgress, ArpProbeResult};
+use crate::status::{
+    ClusterStatus, GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, SilenceStatus, UnknownLocation,
+};
 use crate::time::ms;
 
-pub(crate) fn status(cluster: &Cluster) -> Status {
-    Status {
+pub(crate) fn status(cluster: &Cluster) -> ClusterStatus {
+    ClusterStatus {
         node: cluster.settings.me.clone(),
-        state: cluster.life.state,
-        generation: cluster.life.identity.generation,
-        uptime_ms: ms(cluster.clock.now.since(cluster.life.started)),
-        hands: cluster.life.hands.up,
+        state: cluster.incarnation.state,
+        generation: cluster.incarnation.identity.generation,
+        uptime_ms: ms(cluster.clock.now.since(cluster.incarnation.started)),
+        hands: cluster.incarnation.hands.up,
         nodes: cluster.settings.nodes.iter().filter_map(|n| node(cluster, n)).collect(),
         media: cluster
             .settings
             .links
             .iter()
-            .filter_map(|l| cluster.media.links.get(l).map(|m| (l, m)))
-            .map(|(link, m)| MediumStatus {
+            .filter_map(|l| cluster.network.links.get(l).map(|m| (l, m)))
+            .map(|(link, m)| LocalLinkStatus {
                 link: link.clone(),
                 open: m.open,
                 detail: m.detail.clone(),
@@ -32,7 +34,7 @@ pub(crate) fn status(cluster: &Cluster) -> Status {
         pings: cluster.settings.pings.iter().filter_map(|n| cluster.pings.status(n, cluster.clock.now)).collect(),
         groups: (0..cluster.groups.len()).filter_map(|i| group(cluster, i)).collect(),
         maintenance: cluster.maintenance_status(),
-        voices: cluster.voices_status(),
+        quorum: cluster.quorum_status(),
         safeguards: Vec::new(),
     }
 }
@@ -42,11 +44,11 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
         return Some(NodeStatus {
             name: name.clone(),
             me: true,
-            state: cluster.life.state,
+            state: cluster.incarnation.state,
             systole: Some(true),
             hears_us: None,
             same_configuration: None,
-            named: Vec::new(),
+            problems: Vec::new(),
             apart: None,
             last_beat_ms: None,
             links: Vec::new(),
@@ -61,9 +63,9 @@ fn node(cluster: &Cluster, name: &NodeName) -> Option<NodeStatus> {
 }
 
 fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
-    let beat = if peer.is_alive() { peer.life.beat.as_ref() } else { None };
+    let beat = if peer.is_alive() { peer.incarnation.beat.as_ref() } else { None };
     let link = |name| {
-        let sight = peer.links.sights.get(name)?;
+        let sight = peer.links.states.get(name)?;
         Some(LinkStatus {
             link: name.clone(),
             up: sight.up,
@@ -74,14 +76,14 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
         name: peer.name.clone(),
         me: false,
         state: peer.state,
-        systole: match peer.life.dialect {
-            Dialect::Unknown => None,
-            dialect => Some(dialect == Dialect::Claims),
+        systole: match peer.incarnation.protocol {
+            PeerProtocol::Unknown => None,
+            dialect => Some(dialect == PeerProtocol::Claims),
         },
         hears_us: cluster.known_to_hear_us(peer),
         same_configuration: beat.map(|b| cluster.settings.matches_digest(b.configuration)),
-        named: cluster.named(peer),
-        apart: cluster.apart_from(peer),
+        problems: cluster.peer_conditions(peer),
+        apart: cluster.link_partition(peer),
         last_beat_ms: peer.heard.last.map(|at| ms(cluster.clock.now.since(at))),
         links: cluster.settings.links.iter().filter_map(link).collect(),
         silence: Some(silence(cluster, peer)),
@@ -94,9 +96,9 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
 
 fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
     let (timing, observed) = (cluster.settings.timing, peer.gaps.observed());
-    let early = cluster.early_limit(peer);
+    let early = cluster.fast_timeout(peer);
     SilenceStatus {
-        verdict_ms: ms(early.map_or(peer.patience(timing.deadtime()), |early| early.after)),
+        verdict_ms: ms(early.map_or(peer.failure_timeout(timing.deadtime()), |early| early.after)),
         verdict: early.map_or_else(|why| why, |early| early.verdict),
         worst_gap_ms: observed.worst_ms,
         watched_s: observed.for_s,
@@ -104,7 +106,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
         near_misses: peer.gaps.near_misses,
         own_stalls: cluster.clock.stalls.count,
         worst_stall_ms: ms(cluster.clock.stalls.longest),
-        pulse: cluster.pulse_status(peer),
+        host_probe: cluster.host_probe_status(peer),
         better_deadtime_ms: timing.better_deadtime(observed).map(ms),
     }
 }
@@ -114,15 +116,15 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
     let id = group.settings.id;
     // A node that is stopping or inspecting the group blocks other starts, but is not listed as active.
     let owns = |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Blocked);
-    let by_word = |p: &Peer| cluster.old_peer() == Some(&p.name) && cluster.peer_has(index);
+    let by_word = |p: &Peer| cluster.legacy_peer() == Some(&p.name) && cluster.legacy_peer_holds(index);
     let theirs = cluster.peers.values().filter(|p| p.claim(id).is_some_and(|c| owns(c.state)) || by_word(p));
-    let ours = owns(group.here()).then(|| cluster.settings.me.clone());
+    let ours = owns(group.claim_state()).then(|| cluster.settings.me.clone());
     let owners: Vec<NodeName> = ours.into_iter().chain(theirs.map(|p| p.name.clone())).collect();
     let spared = |p: &Peer| owners.contains(&p.name) || p.is_leaving();
     let starts = |name: &&NodeName| {
         let state = match cluster.peers.get(*name) {
             Some(peer) => peer.claim(id).map(|claim| claim.state),
-            None => Some(group.here()),
+            None => Some(group.claim_state()),
         };
         state == Some(ClaimState::Starting)
     };
@@ -148,25 +150,25 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         network: None,
         only_on: Vec::new(),
         failure: None,
-        here: group.here(),
+        here: group.claim_state(),
         fitness: cluster.fitness(index),
-        since_ms: ms(cluster.clock.now.since(group.account.since)),
-        why: cluster.why_so(index),
+        since_ms: ms(cluster.clock.now.since(group.explanation.since)),
+        why: cluster.explain_state(index),
         blocked_on: cluster.peers.values().filter(|p| p.is_blocked(id)).map(|p| p.name.clone()).collect(),
         warm: cluster.warm_status(index),
         follows: group.follow_status(),
-        copy: cluster.copy_status(index),
-        left_failed: group.hold().and_then(|hold| hold.ailing.as_ref()).map(|ailing| ailing.why.clone()),
+        replica: cluster.replica_status(index),
+        left_failed: group.hold().and_then(|hold| hold.deferred_failure.as_ref()).map(|ailing| ailing.why.clone()),
     })
 }
 
 /// Returns where a group may be running although no reachable node claims it.
-fn elsewhere(cluster: &Cluster, index: usize) -> Option<Elsewhere> {
-    if let Known::Said(Wire::Answered { address, by, serves }) = cluster.wire(index) {
-        return Some(Elsewhere::Answers { address: address.clone(), by: by.clone(), serves: *serves });
+fn elsewhere(cluster: &Cluster, index: usize) -> Option<UnknownLocation> {
+    if let ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) = cluster.arp_result(index) {
+        return Some(UnknownLocation::Answers { address: address.clone(), by: by.clone(), serves: *serves });
     }
-    let told = |p: &Peer| p.is_alive() || p.presence == Presence::Left;
+    let told = |p: &Peer| p.is_alive() || p.presence == PeerPresence::Left;
     let unheard = cluster.peers.values().filter(|p| !told(p)).map(|p| p.name.clone());
     let nodes: Vec<NodeName> = unheard.collect();
-    (!nodes.is_empty()).then_some(Elsewhere::Unheard { nodes })
+    (!nodes.is_empty()).then_some(UnknownLocation::Unheard { nodes })
 }

@@ -3,17 +3,17 @@
 //! The node announces when it will be back, and exits once every live peer has confirmed that it waits. This module
 //! implements both sides. See group/leftovers.rs for how the next daemon adopts the groups.
 
-use crate::beat::{ClaimState, Waits};
+use crate::beat::{ClaimState, RestartWait};
 use crate::cluster::Cluster;
-use crate::command::Command::{ShowStatus, Standby, StopAndStart};
-use crate::input::{Answer, AskId};
+use crate::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
+use crate::input::{ClusterResponse, RequestId};
 use crate::names::{NodeName, Sequence};
-use crate::node::Course;
-use crate::node::asks::Restart;
+use crate::node::LifecycleStage;
+use crate::node::asks::PendingRestart;
 use crate::node::progress;
 use crate::output::{Event, Output};
-use crate::peer::{Away, Dialect, Peer};
-use crate::question::Probing;
+use crate::peer::{AnnouncedRestart, Peer, PeerProtocol};
+use crate::question::ArpProbeMode;
 use crate::time::Moment;
 use crate::time::{ms, ms32};
 use crate::timing::EXPIRED_WITHIN;
@@ -23,7 +23,7 @@ use std::time::Duration;
 /// long.
 const LONGEST: Duration = Duration::from_secs(60);
 /// The default restart timeout.
-const USUAL: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
@@ -45,43 +45,43 @@ fn seconds(span: Duration) -> String {
 }
 
 /// Requests a restart. Returns a refusal, or `None` while the peers' confirmation is pending.
-pub(crate) fn begin(cluster: &mut Cluster, id: AskId, within_ms: Option<u64>) -> Option<Answer> {
+pub(crate) fn begin(cluster: &mut Cluster, id: RequestId, within_ms: Option<u64>) -> Option<ClusterResponse> {
     // A node that boots during the restart misses the announcement, and waits only for initdead.
     let most = LONGEST.min(cluster.settings.timing.initdead());
-    let within = within_ms.map_or(USUAL.min(most), Duration::from_millis);
+    let within = within_ms.map_or(DEFAULT_TIMEOUT.min(most), Duration::from_millis);
     if within < SHORTEST || within > most {
         let because = if most < LONGEST { " (limited by initdead)" } else { "" };
         let why = format!("the restart timeout must be {} to {}{because}", seconds(SHORTEST), seconds(most));
-        return Some(Answer::Refused { why });
+        return Some(ClusterResponse::Refused { why });
     }
-    let before = cluster.asks.restart.is_some().then(|| "a restart of this node is already in progress".to_owned());
-    if let Some(why) = before.or_else(|| cluster.keeps_from_restart()) {
-        return Some(Answer::Refused { why });
+    let before = cluster.requests.restart.is_some().then(|| "a restart of this node is already in progress".to_owned());
+    if let Some(why) = before.or_else(|| cluster.restart_blocker()) {
+        return Some(ClusterResponse::Refused { why });
     }
     let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
-    cluster.asks.restart = Some(Restart { id, within, asked: cluster.clock.now, living, said: None });
-    cluster.voice.speak_now();
+    cluster.requests.restart = Some(PendingRestart { id, within, asked: cluster.clock.now, living, said: None });
+    cluster.sender.send_now();
     None
 }
 
 impl Cluster {
     /// Returns why the daemon cannot exit and leave its services running.
-    fn keeps_from_restart(&self) -> Option<String> {
-        if self.life.is_leaving() {
+    fn restart_blocker(&self) -> Option<String> {
+        if self.incarnation.is_leaving() {
             return Some("this node is shutting down".into());
         }
-        if !self.life.hands.up {
+        if !self.incarnation.hands.up {
             return Some("the daemon is not ready to manage resources; try again in a moment".into());
         }
         let busy = |s: ClaimState| matches!(s, ClaimState::Starting | ClaimState::Stopping);
-        if let Some(group) = self.groups.iter().find(|g| busy(g.here()) || g.job.is_some()) {
+        if let Some(group) = self.groups.iter().find(|g| busy(g.claim_state()) || g.job.is_some()) {
             let label = group.settings.label();
             return Some(format!("{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"));
         }
         // Without an expiring address, nothing would take the group out of service here if the daemon did not come
         // back.
-        let bare = |g: &crate::settings::GroupSettings| g.interfaces.is_empty() && g.probe == Probing::Off;
-        if let Some(group) = self.groups.iter().find(|g| g.here().is_held() && bare(&g.settings)) {
+        let bare = |g: &crate::settings::GroupSettings| g.interfaces.is_empty() && g.probe == ArpProbeMode::Off;
+        if let Some(group) = self.groups.iter().find(|g| g.claim_state().is_held() && bare(&g.settings)) {
             let label = group.settings.label();
             return Some(format!(
                 "{label} has no service address that expires, so it would run on two nodes if this daemon did \
@@ -89,7 +89,7 @@ impl Cluster {
             ));
         }
         let unheard = self.peers.values().find(|p| !p.is_alive());
-        let unasked = self.groups.iter().find(|g| g.here().is_held() && g.settings.probe == Probing::Off);
+        let unasked = self.groups.iter().find(|g| g.claim_state().is_held() && g.settings.probe == ArpProbeMode::Off);
         if let (Some(peer), Some(group)) = (unheard, unasked) {
             let name = &peer.name;
             let label = group.settings.label();
@@ -101,12 +101,12 @@ impl Cluster {
         }
         self.peers.values().filter(|p| p.is_alive()).find_map(|peer| {
             let name = &peer.name;
-            if peer.life.dialect == Dialect::Heartbeat {
+            if peer.incarnation.protocol == PeerProtocol::Heartbeat {
                 Some(format!(
                     "{name} runs legacy Heartbeat, which cannot wait for a restart and would take over after \
                      deadtime"
                 ))
-            } else if peer.away.is_some() {
+            } else if peer.restart.is_some() {
                 Some(format!("{name} is being restarted; wait until it is back"))
             } else {
                 None
@@ -115,12 +115,12 @@ impl Cluster {
     }
 
     /// Exits once all peers have confirmed the restart. Cancels it on a timeout, or if a group begins to move.
-    pub(crate) fn settle_restart(&mut self) {
-        let Some(Restart { id, within, asked, living, said }) = self.asks.restart.clone() else { return };
+    pub(crate) fn reconcile_restart(&mut self) {
+        let Some(PendingRestart { id, within, asked, living, said }) = self.requests.restart.clone() else { return };
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
         let alone = asked_ones().next().is_none();
         let missing = asked_ones().find(|p| !self.is_awaited_by(p, within, said));
-        let why = self.keeps_from_restart().or_else(|| {
+        let why = self.restart_blocker().or_else(|| {
             let late = missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?;
             let (name, deadtime) = (&late.name, seconds(self.deadtime()));
             Some(format!(
@@ -131,9 +131,9 @@ impl Cluster {
             ))
         });
         if let Some(why) = why {
-            self.asks.restart = None;
-            self.voice.speak_now();
-            return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
+            self.requests.restart = None;
+            self.sender.send_now();
+            return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
             self.end_for_restart(id, within, if alone { None } else { said.map(|(_, at)| at) });
@@ -142,17 +142,20 @@ impl Cluster {
 
     /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
     fn is_awaited_by(&self, peer: &Peer, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
-        let (me, life) = (&self.settings.me, self.life.identity.generation);
-        let heard = peer.is_alive() && said.is_some_and(|(number, _)| peer.life.has_heard(me, life, number));
-        let waits = |w: &Waits| w.node == *me && u64::from(w.for_ms) >= ms(within);
-        heard && peer.life.proof.given && peer.life.beat.as_ref().is_some_and(|b| b.waits.iter().any(waits))
+        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        let heard =
+            peer.is_alive() && said.is_some_and(|(number, _)| peer.incarnation.has_acknowledged(me, life, number));
+        let waits = |w: &RestartWait| w.node == *me && u64::from(w.for_ms) >= ms(within);
+        heard
+            && peer.incarnation.proof.given
+            && peer.incarnation.beat.as_ref().is_some_and(|b| b.waits.iter().any(waits))
     }
 
     /// Exits for a restart. `said` is the time of the announcement, or `None` if no peer is reachable.
-    fn end_for_restart(&mut self, id: AskId, within: Duration, said: Option<Moment>) {
+    fn end_for_restart(&mut self, id: RequestId, within: Duration, said: Option<Moment>) {
         let deadtime = self.deadtime();
         // An unreachable peer may still be alive, and waits only for deadtime.
-        let (since, wait) = said.map_or((self.voice.last_said, deadtime), |at| (at, within.max(deadtime)));
+        let (since, wait) = said.map_or((self.sender.last_sent_at, deadtime), |at| (at, within.max(deadtime)));
         // With a quorum, a peer that missed the announcement may take over as soon as our lease expires.
         let lease = self.lease_from().filter(|_| said.is_none());
         let since = lease.map_or(since, Option::unwrap_or_default);
@@ -167,32 +170,32 @@ impl Cluster {
             "systoled is exiting and its services keep running; {who}, and the service addresses stay up for \
              {lifetime_s} s"
         );
-        self.asks.restart = None;
-        self.outbox.push(Output::Answer { id, answer: Answer::Done { said } });
+        self.requests.restart = None;
+        self.outbox.push(Output::Answer { id, answer: ClusterResponse::Done { said } });
         progress::finish_all(self, "this node is being restarted");
-        self.tell(Event::RestartBegun { within_ms: ms(within), lifetime_s });
-        self.remember_peers();
+        self.emit(Event::RestartBegun { within_ms: ms(within), lifetime_s });
+        self.persist_peers();
         self.outbox.push(Output::Restart { since, lifetime_s });
-        self.life.course = Course::Ended;
+        self.incarnation.stage = LifecycleStage::Ended;
     }
 
     /// Records the first heartbeat that announces the restart.
-    pub(crate) fn note_restart_said(&mut self, number: Sequence) {
+    pub(crate) fn note_restart_announced(&mut self, number: Sequence) {
         let now = self.clock.now;
-        if let Some(restart) = &mut self.asks.restart {
+        if let Some(restart) = &mut self.requests.restart {
             restart.said.get_or_insert((number, now));
         }
     }
 
     pub(crate) fn back_within_ms(&self) -> Option<u32> {
-        self.asks.restart.as_ref().map(|restart| ms32(restart.within))
+        self.requests.restart.as_ref().map(|restart| ms32(restart.within))
     }
 
     /// Returns the restarting peers that this node waits for, to confirm that in its heartbeat.
-    pub(crate) fn waits(&self) -> Vec<Waits> {
+    pub(crate) fn waits(&self) -> Vec<RestartWait> {
         let of = |peer: &Peer| {
-            let away = peer.away.filter(|away| away.life == peer.life.generation)?;
-            Some(Waits { node: peer.name.clone(), for_ms: ms32(away.within) })
+            let away = peer.restart.filter(|away| away.life == peer.incarnation.generation)?;
+            Some(RestartWait { node: peer.name.clone(), for_ms: ms32(away.within) })
         };
         self.peers.values().filter_map(of).collect()
     }
@@ -204,33 +207,33 @@ impl Cluster {
     pub(crate) fn note_peer_restart(&mut self, from: &NodeName, number: Sequence) {
         let now = self.clock.now;
         // A node that is about to exit cannot promise to wait for its peer.
-        let busy = self.life.is_leaving() || self.asks.restart.is_some();
+        let busy = self.incarnation.is_leaving() || self.requests.restart.is_some();
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if peer.life.beat_number != number {
+        if peer.incarnation.beat_number != number {
             return;
         }
-        let Some(beat) = peer.life.beat.clone() else { return };
-        let said = beat.back_within_ms.filter(|_| peer.life.proof.given && !beat.leaving);
-        let before = peer.away.take();
-        peer.away = match said {
+        let Some(beat) = peer.incarnation.beat.clone() else { return };
+        let said = beat.back_within_ms.filter(|_| peer.incarnation.proof.given && !beat.leaving);
+        let before = peer.restart.take();
+        peer.restart = match said {
             Some(said_ms) if before.is_some() || !busy => {
                 let within = Duration::from_millis(said_ms.into()).min(LONGEST);
-                Some(Away { until: now + within, within, life: peer.life.generation })
+                Some(AnnouncedRestart { until: now + within, within, life: peer.incarnation.generation })
             }
             Some(_) => None,
             None => before.filter(|away| {
                 let unsettled = beat.claims.iter().any(|c| c.state == ClaimState::Stopping);
-                away.life != peer.life.generation && unsettled && now < away.until
+                away.life != peer.incarnation.generation && unsettled && now < away.until
             }),
         };
-        let (is_news, taken_back) = match (before, peer.away) {
+        let (is_news, taken_back) = match (before, peer.restart) {
             (None, Some(_)) => (true, false),
-            (Some(before), None) => (before.life == peer.life.generation, true),
+            (Some(before), None) => (before.life == peer.incarnation.generation, true),
             _ => (false, false),
         };
         if is_news {
-            let within_ms = if taken_back { None } else { peer.away.map(|away| ms(away.within)) };
-            self.tell(Event::PeerRestarting { node: from.clone(), within_ms });
+            let within_ms = if taken_back { None } else { peer.restart.map(|away| ms(away.within)) };
+            self.emit(Event::PeerRestarting { node: from.clone(), within_ms });
         }
     }
 }

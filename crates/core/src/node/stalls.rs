@@ -1,6 +1,6 @@
 //! Records stalls: periods in which this process did not run.
 
-use crate::clock::Clock;
+use crate::clock::CoreClock;
 use crate::names::Sequence;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use std::time::Duration;
 const LATELY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Stalls {
+pub(crate) struct StallHistory {
     longest_lately: Option<(Moment, Duration)>,
     /// The number of stalls since the daemon started.
     pub(crate) count: u64,
@@ -23,22 +23,22 @@ pub(crate) struct Stalls {
     pub(crate) draining: bool,
 }
 
-impl Stalls {
+impl StallHistory {
     pub(crate) fn note(&mut self, stall: Duration, now: Moment) {
         self.draining = true;
         (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(stall));
-        if self.lately(now) <= stall {
+        if self.longest_recent(now) <= stall {
             self.longest_lately = Some((now, stall));
         }
     }
 
     /// Returns the longest stall of the last minute.
-    pub(crate) fn lately(&self, now: Moment) -> Duration {
+    pub(crate) fn longest_recent(&self, now: Moment) -> Duration {
         self.longest_lately.filter(|(at, _)| now.since(*at) < LATELY).map_or(Duration::ZERO, |(_, stall)| stall)
     }
 
     /// Returns whether a long stall ended less than `span` ago.
-    pub(crate) fn just_woken(&self, span: Duration, clock: &Clock) -> bool {
+    pub(crate) fn just_woken(&self, span: Duration, clock: &CoreClock) -> bool {
         self.woke.is_some_and(|(at, _)| !clock.due(at + span))
     }
 }

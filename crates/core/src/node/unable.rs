@@ -2,10 +2,10 @@
 
 use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
-use crate::command::Command::Cleanup;
-use crate::group::Group;
+use crate::command::SuggestedCommand::Cleanup;
+use crate::group::ManagedGroup;
 use crate::names::NodeName;
-use crate::peer::Dialect;
+use crate::peer::PeerProtocol;
 
 /// Builds the refusal for a move that no peer can accept.
 pub(super) fn why_nobody(cluster: &Cluster, index: usize) -> String {
@@ -20,11 +20,11 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
         .map(|name| match cluster.peers.get(name) {
             Some(peer) if !peer.is_alive() => format!("{name} is {}", peer.state.as_str()),
             Some(peer) if peer.is_leaving() => format!("{name} is shutting down"),
-            Some(peer) if peer.away.is_some() => format!("{name} is being restarted"),
-            Some(peer) if peer.life.beat.is_none() && peer.life.dialect != Dialect::Heartbeat => {
+            Some(peer) if peer.restart.is_some() => format!("{name} is being restarted"),
+            Some(peer) if peer.incarnation.beat.is_none() && peer.incarnation.protocol != PeerProtocol::Heartbeat => {
                 format!("{name} has not reported its state yet")
             }
-            Some(peer) if cluster.is_cut_off(peer, group) => nobody_answers(name),
+            Some(peer) if cluster.is_peer_cut_off(peer, group) => nobody_answers(name),
             Some(peer) => match peer.claim(group.settings.id) {
                 Some(claim) if claim.state == ClaimState::Blocked => {
                     format!("{name}: the group failed to stop there earlier")
@@ -55,7 +55,7 @@ pub(super) fn nobody_answers(name: &NodeName) -> String {
     format!("{name} reaches no neighbour on the service network: check its switch port and cable")
 }
 
-pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
+pub(super) fn unfit(group: &ManagedGroup, fitness: Fitness) -> String {
     let why = match fitness {
         Fitness::Fit => "that node can run the group, but was not selected",
         Fitness::NoCarrier => "no carrier on the interface of the service address",
@@ -65,7 +65,9 @@ pub(super) fn unfit(group: &Group, fitness: Fitness) -> String {
         Fitness::Unable if group.settings.follows => {
             "that node is not the leader according to the group's `#@ follow=` check; switch the leader over first"
         }
-        Fitness::Unable if group.copy.is_some() => "its replica is not in sync, or it is not ready to start resources",
+        Fitness::Unable if group.replica.is_some() => {
+            "its replica is not in sync, or it is not ready to start resources"
+        }
         Fitness::Unable => "that node is not ready to start resources",
     };
     why.to_owned()

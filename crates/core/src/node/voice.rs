@@ -1,9 +1,9 @@
 //! Assigns sequence numbers to outgoing messages, and schedules and rate-limits heartbeats.
 
-use crate::clock::Clock;
+use crate::clock::CoreClock;
 use crate::message::Message;
 use crate::names::Sequence;
-use crate::node::history::History;
+use crate::node::history::RetransmitBuffer;
 use crate::output::Event;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
@@ -18,19 +18,22 @@ const OUT_OF_TURN_SPAN: Duration = Duration::from_millis(100);
 const OTHERS_MAX: usize = 64;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Voice {
+pub(crate) struct HeartbeatSender {
     /// The sequence number preceding the first one of this incarnation.
     pub(crate) before_first: Sequence,
     /// The newest sequence number sent.
-    pub(crate) said: Sequence,
+    #[serde(rename = "said")]
+    pub(crate) last_sequence: Sequence,
     pub(crate) newest_beat: Sequence,
     /// The messages that legacy peers may request again.
-    pub(crate) history: History,
+    pub(crate) history: RetransmitBuffer,
     next_beat: Moment,
     /// The state has changed, so a heartbeat must be sent immediately.
-    say_now: bool,
+    #[serde(rename = "say_now")]
+    send_pending: bool,
     /// The time of the last heartbeat sent.
-    pub(crate) last_said: Moment,
+    #[serde(rename = "last_said")]
+    pub(crate) last_sent_at: Moment,
     /// The start of the rate-limit window, and the number of unscheduled heartbeats sent in it.
     out_of_turn: (Moment, u32),
     /// Two past heartbeats at least two keepalives apart. A healthy peer must have received the older one.
@@ -41,16 +44,16 @@ pub(crate) struct Voice {
     others: VecDeque<Sequence>,
 }
 
-impl Voice {
-    pub(crate) fn starting(before_first: Sequence, now: Moment) -> Voice {
-        Voice {
+impl HeartbeatSender {
+    pub(crate) fn starting(before_first: Sequence, now: Moment) -> HeartbeatSender {
+        HeartbeatSender {
             before_first,
-            said: before_first,
+            last_sequence: before_first,
             newest_beat: Sequence(0),
-            history: History::default(),
+            history: RetransmitBuffer::default(),
             next_beat: now,
-            say_now: true,
-            last_said: now,
+            send_pending: true,
+            last_sent_at: now,
             out_of_turn: (now, 0),
             marks: Default::default(),
             others: VecDeque::new(),
@@ -58,25 +61,25 @@ impl Voice {
     }
 
     /// Restarts the sequence numbers for a new generation. The heartbeat schedule is unchanged.
-    pub(crate) fn begin_life(&mut self, before_first: Sequence) {
-        (self.before_first, self.said, self.say_now) = (before_first, before_first, true);
+    pub(crate) fn begin_incarnation(&mut self, before_first: Sequence) {
+        (self.before_first, self.last_sequence, self.send_pending) = (before_first, before_first, true);
         self.marks = Default::default();
         self.others.clear();
         self.history.clear();
     }
 
     /// Requests an immediate heartbeat.
-    pub(crate) fn speak_now(&mut self) {
-        self.say_now = true;
+    pub(crate) fn send_now(&mut self) {
+        self.send_pending = true;
     }
 
-    pub(crate) fn has_news(&self) -> bool {
-        self.say_now
+    pub(crate) fn is_send_pending(&self) -> bool {
+        self.send_pending
     }
 
     /// Requests an immediate heartbeat if the peers must learn of this event.
     pub(crate) fn note(&mut self, event: &Event) {
-        self.say_now |= matches!(
+        self.send_pending |= matches!(
             event,
             Event::LocalState { .. }
                 | Event::ShutdownBegun
@@ -89,7 +92,7 @@ impl Voice {
                 // Our heartbeat acknowledges the generation that we know, so that the peer can raise its own above it.
                 | Event::OldGeneration { .. }
                 // The split brain lasts until the losing node receives our heartbeat.
-                | Event::BothHold { .. }
+                | Event::SplitBrain { .. }
         );
     }
 
@@ -98,8 +101,8 @@ impl Voice {
     }
 
     fn advance(&mut self) -> Sequence {
-        self.said = Sequence(self.said.0.saturating_add(1));
-        self.said
+        self.last_sequence = Sequence(self.last_sequence.0.saturating_add(1));
+        self.last_sequence
     }
 
     /// Allocates the sequence number for a message that is not a heartbeat.
@@ -119,7 +122,7 @@ impl Voice {
 
     /// Allocates the sequence number for a heartbeat, and records it as sent.
     pub(crate) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
-        (self.say_now, self.last_said) = (false, now);
+        (self.send_pending, self.last_sent_at) = (false, now);
         self.newest_beat = self.advance();
         let [_, last] = self.marks;
         if now.since(last.0) >= keepalive * 2 {
@@ -143,7 +146,7 @@ impl Voice {
     }
 
     /// Returns whether to send a heartbeat. `hurry_at` is the time of an extra one, if a reply is awaited.
-    pub(crate) fn has_to_speak(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &Clock) -> bool {
+    pub(crate) fn is_due(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &CoreClock) -> bool {
         if clock.due(self.next_beat) {
             // Stay on the original schedule, and skip missed heartbeats instead of sending a burst.
             let behind = clock.now.since(self.next_beat).as_nanos() / keepalive.as_nanos().max(1);
@@ -151,11 +154,11 @@ impl Voice {
             self.next_beat = self.next_beat + keepalive.saturating_mul(steps);
             return true;
         }
-        (self.say_now || hurry_at.is_some_and(|at| clock.due(at))) && self.has_a_turn(clock)
+        (self.send_pending || hurry_at.is_some_and(|at| clock.due(at))) && self.within_rate_limit(clock)
     }
 
     /// Returns whether the rate limit allows another unscheduled heartbeat, and counts it.
-    fn has_a_turn(&mut self, clock: &Clock) -> bool {
+    fn within_rate_limit(&mut self, clock: &CoreClock) -> bool {
         let (since, said) = self.out_of_turn;
         let begins = clock.now.since(since) >= OUT_OF_TURN_SPAN;
         if begins {

@@ -1,16 +1,16 @@
 //! Builds the network part of a group's status, including the time needed to detect a failure of the active node.
 
 use crate::cluster::Cluster;
-use crate::group::Group;
+use crate::group::ManagedGroup;
 use crate::peer::Peer;
-use crate::question::{Known, Probing, Wire};
-use crate::status::{Detection, DetectionLimit, GroupNetwork};
+use crate::question::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
+use crate::status::{DetectionLimit, DetectionTime, GroupNetwork};
 use std::time::Duration;
 
 pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
     let group = cluster.groups.get(index)?;
-    let answering = match cluster.wire(index) {
-        Known::Said(Wire::Answered { by, .. }) => cluster
+    let answering = match cluster.arp_result(index) {
+        ArpProbeProgress::Said(ArpProbeResult::Answered { by, .. }) => cluster
             .peers
             .values()
             .find(|peer| peer.is_gone() && peer.hardware_addresses.values().any(|known| known == by)),
@@ -24,24 +24,26 @@ pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
     })
 }
 
-fn detection(cluster: &Cluster, index: usize) -> Option<Detection> {
+fn detection(cluster: &Cluster, index: usize) -> Option<DetectionTime> {
     let (settings, group) = (&cluster.settings, &cluster.groups[index]);
     if let Some(limit) = DetectionLimit::of(settings, &group.settings) {
-        return Some(Detection::at_deadtime(settings, limit));
+        return Some(DetectionTime::at_deadtime(settings, limit));
     }
-    let is_active = |peer: &&Peer| peer.holds(group.settings.id) || peer.is_old() && cluster.peer_has(index);
+    let is_active =
+        |peer: &&Peer| peer.holds(group.settings.id) || peer.is_legacy() && cluster.legacy_peer_holds(index);
     Some(match host_probe_time(cluster, cluster.peers.values().find(is_active)?) {
-        Ok(within) => Detection::by_host_probe(settings, within),
-        Err(limit) => Detection::at_deadtime(settings, limit),
+        Ok(within) => DetectionTime::by_host_probe(settings, within),
+        Err(limit) => DetectionTime::at_deadtime(settings, limit),
     })
 }
 
 fn host_probe_time(cluster: &Cluster, peer: &Peer) -> Result<Duration, DetectionLimit> {
-    let is_unprobed = |group: &&Group| cluster.probing(group) != Probing::On && peer.holds(group.settings.id);
+    let is_unprobed =
+        |group: &&ManagedGroup| cluster.probing(group) != ArpProbeMode::On && peer.holds(group.settings.id);
     match cluster.groups.iter().find(is_unprobed) {
-        Some(group) if group.settings.probe == Probing::On => Err(DetectionLimit::ArpSuppression),
+        Some(group) if group.settings.probe == ArpProbeMode::On => Err(DetectionLimit::ArpSuppression),
         Some(_) => Err(DetectionLimit::NoArpProbe),
-        None if peer.pulse.lacks_neighbour => Err(DetectionLimit::NoNeighbour),
+        None if peer.host_probe.lacks_neighbour => Err(DetectionLimit::NoNeighbour),
         None => cluster.host_probe_time(peer).ok_or(DetectionLimit::Unanswered),
     }
 }

@@ -3,8 +3,8 @@
 use crate::beat::ClaimState;
 use crate::cluster::Cluster;
 use crate::peer::Peer;
-use crate::readiness::{Check, Health};
-use crate::status::Partition;
+use crate::readiness::{SafeguardCheck, SafeguardHealth};
+use crate::status::PartitionStatus;
 use crate::time::Moment;
 use std::time::Duration;
 
@@ -15,16 +15,20 @@ const SETTLING: Duration = Duration::from_secs(10);
 
 /// Reports each lasting problem of a safeguard once, and its end.
 #[derive(Debug, Default)]
-pub(super) struct Notifier {
+pub(super) struct SafeguardNotifier {
     next_check: Moment,
     unhealthy_since: Option<Moment>,
     reported: bool,
 }
 
-impl Notifier {
-    pub(super) fn changed(&mut self, cluster: &Cluster, check: impl FnOnce() -> Option<Check>) -> Option<Check> {
+impl SafeguardNotifier {
+    pub(super) fn changed(
+        &mut self,
+        cluster: &Cluster,
+        check: impl FnOnce() -> Option<SafeguardCheck>,
+    ) -> Option<SafeguardCheck> {
         let now = cluster.clock.now;
-        if now < self.next_check || cluster.life.is_leaving() {
+        if now < self.next_check || cluster.incarnation.is_leaving() {
             return None;
         }
         self.next_check = now + PERIOD;
@@ -33,12 +37,12 @@ impl Notifier {
             return None;
         };
         let delay = match check.result {
-            Health::Healthy => {
+            SafeguardHealth::Healthy => {
                 self.unhealthy_since = None;
                 return std::mem::take(&mut self.reported).then_some(check);
             }
-            Health::Failed => cluster.deadtime().min(SETTLING),
-            Health::Unknown => cluster.deadtime() + SETTLING,
+            SafeguardHealth::Failed => cluster.deadtime().min(SETTLING),
+            SafeguardHealth::Unknown => cluster.deadtime() + SETTLING,
         };
         let due = now.since(*self.unhealthy_since.get_or_insert(now)) >= delay && !self.reported;
         self.reported |= due;
@@ -47,27 +51,27 @@ impl Notifier {
 }
 
 /// Returns the group's situation during a partition. `ownerless` means that no reachable node runs it.
-pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Option<Partition> {
+pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Option<PartitionStatus> {
     let group = &cluster.groups[index];
     let mut silent = cluster.peers.values().filter(|peer| !peer.is_alive());
     let runs_on = |peer: &Peer| {
         peer.last_claim(group.settings.id).filter(|claim| ownerless && claim.state == ClaimState::Running)?;
-        Some(Partition::RunsOn { node: peer.name.clone(), by: cluster.who_still_hears(peer)? })
+        Some(PartitionStatus::RunsOn { node: peer.name.clone(), by: cluster.who_still_hears(peer)? })
     };
     if let Some(runs_on) = silent.clone().find_map(runs_on) {
         return Some(runs_on);
     }
-    if group.is_free() && cluster.is_half_deaf() {
-        return silent.next().map(|peer| Partition::NoVote { silent: peer.name.clone() });
+    if group.is_free() && cluster.is_partly_partitioned() {
+        return silent.next().map(|peer| PartitionStatus::NoVote { silent: peer.name.clone() });
     }
-    let wanted = ownerless && group.here() == ClaimState::Want;
+    let wanted = ownerless && group.claim_state() == ClaimState::Want;
     let peer = silent.find(|peer| wanted && cluster.lacks_vote_against(peer))?;
-    Some(Partition::NoQuorum { silent: peer.name.clone() })
+    Some(PartitionStatus::NoQuorum { silent: peer.name.clone() })
 }
 
 /// Returns whether a start also needs a missing vote, fencing or a write grant, so that no start time can be predicted.
 pub(super) fn needs_more_than_time(cluster: &Cluster, index: usize, peer: &Peer) -> bool {
-    let needs_grant = cluster.groups[index].copy.is_some();
+    let needs_grant = cluster.groups[index].replica.is_some();
     needs_grant
         || cluster.awaits_witness()
         || cluster.lacks_vote_against(peer)

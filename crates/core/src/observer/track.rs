@@ -1,7 +1,7 @@
 //! Tracks the uptime and downtime of one group. A failed start attempt does not end a period of downtime.
 
 use crate::names::NodeName;
-use crate::status::Period;
+use crate::status::UptimePeriod;
 use crate::time::{Moment, ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,42 +16,42 @@ const MARGIN: Duration = Duration::from_secs(3);
 const SAME_MS: u64 = 2000;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Track {
+pub(super) struct UptimeTracker {
     /// The current period and the time of its measurement. A start time would not do, as the period may predate this
     /// host's boot.
-    period: Option<(Period, Moment)>,
-    run: Option<Run>,
+    period: Option<(UptimePeriod, Moment)>,
+    run: Option<GroupRun>,
     /// The node that was starting the group at the last update.
     starter: Option<NodeName>,
-    relapses: Relapses,
+    relapses: ShortRuns,
     changed: bool,
 }
 
 /// An uninterrupted run of the group on one node.
 #[derive(Debug, Clone)]
-struct Run {
+struct GroupRun {
     on: NodeName,
     began: Moment,
     trial_ends: Option<Moment>,
 }
 
 #[derive(Debug, Clone, Default)]
-struct Relapses {
+struct ShortRuns {
     count: u32,
     on: BTreeSet<NodeName>,
     longest: Duration,
 }
 
 /// How a run ended.
-pub(super) struct End {
+pub(super) struct RunEnd {
     pub(super) at: Moment,
     pub(super) failed: bool,
 }
 
-impl Track {
-    pub(super) fn period(&self, now: Moment) -> Option<Period> {
+impl UptimeTracker {
+    pub(super) fn period(&self, now: Moment) -> Option<UptimePeriod> {
         let (period, at) = self.period.as_ref()?;
-        Some(Period { for_ms: period.for_ms.saturating_add(ms(now.since(*at))), ..period.clone() })
+        Some(UptimePeriod { for_ms: period.for_ms.saturating_add(ms(now.since(*at))), ..period.clone() })
     }
 
     pub(super) fn on_trial(&self) -> Option<&NodeName> {
@@ -67,7 +67,7 @@ impl Track {
     }
 
     fn begin(&mut self, on: Option<&NodeName>, exact: bool, at: Moment) {
-        (self.period, self.changed) = (Some((Period { on: on.cloned(), for_ms: 0, exact }, at)), true);
+        (self.period, self.changed) = (Some((UptimePeriod { on: on.cloned(), for_ms: 0, exact }, at)), true);
     }
 
     /// Records that the group runs on `node`. Returns true if the run is new and its start was not observed.
@@ -82,7 +82,7 @@ impl Track {
         let started = self.starter.take().as_ref() == Some(node);
         let loops = self.relapses.count >= LOOP && self.relapses.on.contains(node) && self.is_on(None);
         let trial_ends = loops.then(|| now + self.relapses.longest + MARGIN);
-        self.run = Some(Run { on: node.clone(), began: now, trial_ends });
+        self.run = Some(GroupRun { on: node.clone(), began: now, trial_ends });
         // A group that kept running during a daemon restart keeps its restored uptime.
         if !loops && !self.is_on(Some(node)) {
             self.begin(Some(node), started, now);
@@ -91,17 +91,17 @@ impl Track {
     }
 
     /// Records that no node runs the group. `end` tells how the last run on a given node ended.
-    pub(super) fn is_down(&mut self, starter: Option<&NodeName>, now: Moment, end: impl FnOnce(&NodeName) -> End) {
+    pub(super) fn is_down(&mut self, starter: Option<&NodeName>, now: Moment, end: impl FnOnce(&NodeName) -> RunEnd) {
         self.starter = starter.cloned();
         let ended = self.run.take().map(|run| {
-            let End { at, failed } = end(&run.on);
+            let RunEnd { at, failed } = end(&run.on);
             let lasted = at.since(run.began);
             if failed && lasted < SHORT {
                 self.relapses.count = self.relapses.count.saturating_add(1);
                 self.relapses.on.insert(run.on);
                 self.relapses.longest = self.relapses.longest.max(lasted);
             } else {
-                self.relapses = Relapses::default();
+                self.relapses = ShortRuns::default();
             }
             at
         });
@@ -111,12 +111,12 @@ impl Track {
     }
 
     /// Resets the tracker, because the group may be running where this node cannot observe it.
-    pub(super) fn loses_sight(&mut self) {
-        *self = Track { changed: self.changed || self.period.is_some(), ..Track::default() };
+    pub(super) fn reset(&mut self) {
+        *self = UptimeTracker { changed: self.changed || self.period.is_some(), ..UptimeTracker::default() };
     }
 
     /// Adopts a peer's value for the current period if it is more accurate than ours.
-    pub(super) fn hear(&mut self, theirs: Period, now: Moment) {
+    pub(super) fn merge(&mut self, theirs: UptimePeriod, now: Moment) {
         let Some(ours) = self.period(now).filter(|ours| ours.on == theirs.on) else { return };
         let better = match (ours.exact, theirs.exact) {
             (true, false) => false,
@@ -130,7 +130,7 @@ impl Track {
         }
     }
 
-    pub(super) fn recall(&mut self, period: Period, at: Moment) {
+    pub(super) fn restore(&mut self, period: UptimePeriod, at: Moment) {
         self.period.get_or_insert((period, at));
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! See lives.rs for that decision.
 
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{Generation, LinkName, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -16,24 +16,24 @@ const KEPT_MAX: usize = 16;
 
 /// The buffered messages of one unconfirmed incarnation, and the highest sequence number seen on each link.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Candidate {
+pub(crate) struct PendingIncarnation {
     generation: Generation,
     kept: BTreeMap<u64, Message>,
     links: BTreeMap<LinkName, Sequence>,
 }
 
-impl Candidate {
+impl PendingIncarnation {
     /// Buffers a message, replacing the candidate if the message does not belong to it. Returns false if the message
     /// was ignored.
-    pub(crate) fn offer(candidate: &mut Option<Candidate>, link: &LinkName, message: Message) -> bool {
+    pub(crate) fn offer(candidate: &mut Option<PendingIncarnation>, link: &LinkName, message: Message) -> bool {
         let (Some(generation), Some(number)) = (message.generation, message.sequence) else { return false };
         let fits = candidate.as_ref().is_some_and(|c| c.fits(generation, number.0));
         // Only a heartbeat may displace a candidate that has one, because other messages cannot start an incarnation.
-        if !fits && !is_status(&message) && candidate.as_ref().is_some_and(Candidate::has_status) {
+        if !fits && !is_status(&message) && candidate.as_ref().is_some_and(PendingIncarnation::has_status) {
             return false;
         }
         let fitting = candidate.take().filter(|_| fits);
-        let chosen = candidate.insert(fitting.unwrap_or_else(|| Candidate::of(generation)));
+        let chosen = candidate.insert(fitting.unwrap_or_else(|| PendingIncarnation::of(generation)));
         let newest = chosen.links.entry(link.clone()).or_insert(number);
         *newest = number.max(*newest);
         if chosen.kept.contains_key(&number.0) {
@@ -44,8 +44,8 @@ impl Candidate {
         true
     }
 
-    fn of(generation: Generation) -> Candidate {
-        Candidate { generation, kept: BTreeMap::new(), links: BTreeMap::new() }
+    fn of(generation: Generation) -> PendingIncarnation {
+        PendingIncarnation { generation, kept: BTreeMap::new(), links: BTreeMap::new() }
     }
 
     fn fits(&self, generation: Generation, number: u64) -> bool {
@@ -93,5 +93,5 @@ impl Candidate {
 }
 
 fn is_status(message: &Message) -> bool {
-    matches!(message.body, Body::Status { .. })
+    matches!(message.body, MessageBody::Status { .. })
 }

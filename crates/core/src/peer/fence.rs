@@ -4,9 +4,9 @@ use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Fencing {
+pub(crate) struct PeerFencing {
     /// The fencing attempt since the peer's last message.
-    pub(crate) attempt: Attempt,
+    pub(crate) attempt: FenceProgress,
     /// The request in progress: whether it powers the peer off, and whether a message has arrived since, which
     /// invalidates the result.
     pub(crate) asked: Option<(bool, bool)>,
@@ -14,7 +14,7 @@ pub(crate) struct Fencing {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) enum Attempt {
+pub(crate) enum FenceProgress {
     #[default]
     None,
     Wanted {
@@ -28,13 +28,13 @@ pub(crate) enum Attempt {
     Off,
 }
 
-impl Fencing {
+impl PeerFencing {
     pub(crate) fn is_off(&self) -> bool {
-        matches!(self.attempt, Attempt::Off)
+        matches!(self.attempt, FenceProgress::Off)
     }
 
-    pub(crate) fn is_heard(&mut self) {
-        self.attempt = Attempt::None;
+    pub(crate) fn record_contact(&mut self) {
+        self.attempt = FenceProgress::None;
         self.asked.iter_mut().for_each(|(_, heard)| *heard = true);
     }
 

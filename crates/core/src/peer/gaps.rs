@@ -2,7 +2,7 @@
 //!
 //! See fastdead.rs for the resulting timeout. The hands process persists seven days of statistics.
 
-use crate::fastdead::Observed;
+use crate::fastdead::ObservedGaps;
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -16,15 +16,16 @@ const BILLION: u64 = 1_000_000_000;
 
 /// The gap and loss statistics of one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Gaps {
+pub(crate) struct GapTracker {
     /// The persisted statistics from the hands process, which include earlier reports.
-    remembered: Observed,
+    remembered: ObservedGaps,
     /// The longest gap not yet included in `remembered`. `unreported` is the longest since the last report.
     since: Duration,
     unreported: Duration,
     /// The equivalents of `since` and `unreported` for host probe replies, in milliseconds.
     #[serde(default)]
-    pulse: (u64, u64),
+    #[serde(rename = "pulse")]
+    probe_gaps: (u64, u64),
     /// How long the peer has been observed since the last report.
     watched: Duration,
     reported: Moment,
@@ -35,7 +36,7 @@ pub(crate) struct Gaps {
     pub(crate) near_misses: u64,
 }
 
-impl Gaps {
+impl GapTracker {
     /// Records a message that arrived after `gap`, with `lost` messages missing before it. `limit` is the current
     /// failure timeout.
     pub(crate) fn note(&mut self, gap: Duration, lost: u64, limit: Duration) {
@@ -50,20 +51,20 @@ impl Gaps {
         self.loss -= self.loss.div_ceil(LOSS_OVER).min(self.loss);
     }
 
-    pub(crate) fn note_pulse(&mut self, gap: Duration) {
-        self.pulse = (self.pulse.0.max(ms(gap)), self.pulse.1.max(ms(gap)));
+    pub(crate) fn note_probe_gap(&mut self, gap: Duration) {
+        self.probe_gaps = (self.probe_gaps.0.max(ms(gap)), self.probe_gaps.1.max(ms(gap)));
     }
 
     /// Loads the persisted statistics of the last seven days.
-    pub(crate) fn remember(&mut self, observed: Observed) {
+    pub(crate) fn remember(&mut self, observed: ObservedGaps) {
         self.remembered = observed;
-        (self.since, self.pulse.0) = (self.unreported, self.pulse.1);
+        (self.since, self.probe_gaps.0) = (self.unreported, self.probe_gaps.1);
     }
 
     /// The longest gaps of the last seven days, including those not yet persisted.
-    pub(crate) fn observed(&self) -> Observed {
-        let Observed { worst_ms, for_s, pulse_ms } = self.remembered;
-        Observed { worst_ms: worst_ms.max(ms(self.since)), for_s, pulse_ms: pulse_ms.max(self.pulse.0) }
+    pub(crate) fn observed(&self) -> ObservedGaps {
+        let ObservedGaps { worst_ms, for_s, probe_gap_ms: pulse_ms } = self.remembered;
+        ObservedGaps { worst_ms: worst_ms.max(ms(self.since)), for_s, probe_gap_ms: pulse_ms.max(self.probe_gaps.0) }
     }
 
     /// The assumed packet loss ratio: 1.5 times the measured one, since rare losses may not have been observed.
@@ -73,18 +74,18 @@ impl Gaps {
     }
 
     /// Returns the statistics to persist, if a report is due.
-    pub(crate) fn report(&mut self, now: Moment) -> Option<Observed> {
+    pub(crate) fn report(&mut self, now: Moment) -> Option<ObservedGaps> {
         let worst_ms = ms(self.unreported);
         let ago = now.since(self.reported);
-        let news =
-            (worst_ms > self.remembered.worst_ms || self.pulse.1 > self.remembered.pulse_ms) && ago >= REPORT_PAUSE;
+        let news = (worst_ms > self.remembered.worst_ms || self.probe_gaps.1 > self.remembered.probe_gap_ms)
+            && ago >= REPORT_PAUSE;
         if self.watched.is_zero() || !(news || ago >= REPORT_EVERY) {
             return None;
         }
         let for_s = self.watched.as_secs();
         self.watched -= Duration::from_secs(for_s);
         (self.reported, self.unreported) = (now, Duration::ZERO);
-        Some(Observed { worst_ms, for_s, pulse_ms: std::mem::take(&mut self.pulse.1) })
+        Some(ObservedGaps { worst_ms, for_s, probe_gap_ms: std::mem::take(&mut self.probe_gaps.1) })
     }
 }
 

@@ -5,17 +5,17 @@
 use crate::beat::Beat;
 use crate::message::Message;
 use crate::names::{Generation, NodeName, Sequence, Uuid};
-use crate::peer::Series;
+use crate::peer::ReceiveWindow;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// Persist a peer's sequence number every 1,000 messages.
-const REMEMBER_EVERY: u64 = 1000;
+const PERSIST_EVERY: u64 = 1000;
 
 /// The protocol that a peer uses.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Dialect {
+pub(crate) enum PeerProtocol {
     /// No heartbeat has arrived yet.
     #[default]
     Unknown,
@@ -26,35 +26,39 @@ pub(crate) enum Dialect {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Life {
+pub(crate) struct PeerIncarnation {
     /// `None` until a generation has been received or read from disk.
     pub(crate) generation: Option<Generation>,
     pub(crate) uuid: Option<Uuid>,
-    pub(crate) series: Series,
+    #[serde(rename = "series")]
+    pub(crate) window: ReceiveWindow,
     /// The highest sequence number received before this node started. Messages up to it are replays.
     pub(crate) floor: Sequence,
     /// The sequence number that was last persisted.
     remembered: Option<Sequence>,
-    pub(crate) dialect: Dialect,
+    #[serde(rename = "dialect")]
+    pub(crate) protocol: PeerProtocol,
     /// Whether the peer uses acknowledgements and retransmission, according to the `protocol` field of its heartbeats.
     pub(crate) flow_control: bool,
     pub(crate) beat: Option<Arc<Beat>>,
     /// The sequence number of the message that carried `beat`.
     pub(crate) beat_number: Sequence,
     /// The sequence number of a shutdown notice that arrived before the heartbeat that releases all groups.
-    pub(crate) goodbye: Option<Sequence>,
+    #[serde(rename = "goodbye")]
+    pub(crate) shutdown_notice: Option<Sequence>,
     /// Whether the peer's configuration differs from ours.
-    pub(crate) files_differ: bool,
+    #[serde(rename = "files_differ")]
+    pub(crate) config_differs: bool,
     /// Whether the peer's last heartbeat acknowledges none of our recent ones, which means that they do not reach it.
     #[serde(default)]
     pub(crate) lags: bool,
-    pub(crate) proof: Proof,
+    pub(crate) proof: LivenessProof,
 }
 
 /// Whether a peer has proven that it is live by acknowledging a message of our current incarnation. Until then its
 /// messages may be replays, so only heartbeats are processed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Proof {
+pub(crate) struct LivenessProof {
     pub(crate) given: bool,
     /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
     pub(crate) above: Sequence,
@@ -66,38 +70,38 @@ pub(crate) struct Proof {
     pub(crate) hurried: u8,
 }
 
-impl Proof {
+impl LivenessProof {
     /// Requires an acknowledgement of a message after `said`, our latest sequence number.
-    pub(crate) fn wanted(said: Sequence) -> Proof {
-        Proof { above: said, ..Proof::default() }
+    pub(crate) fn wanted(said: Sequence) -> LivenessProof {
+        LivenessProof { above: said, ..LivenessProof::default() }
     }
 }
 
-impl Life {
+impl PeerIncarnation {
     /// Restores the persisted generation and sequence number.
-    pub(crate) fn remembered(known: Option<(Generation, Sequence)>) -> Life {
+    pub(crate) fn remembered(known: Option<(Generation, Sequence)>) -> PeerIncarnation {
         let (generation, floor) = known.unzip();
-        Life { generation, floor: floor.unwrap_or_default(), ..Life::default() }
+        PeerIncarnation { generation, floor: floor.unwrap_or_default(), ..PeerIncarnation::default() }
     }
 
     /// Creates the state for the peer's next incarnation. `said` is our latest sequence number.
-    pub(crate) fn next(&self, generation: Generation, said: Sequence) -> Life {
+    pub(crate) fn next(&self, generation: Generation, said: Sequence) -> PeerIncarnation {
         // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
         let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
-        let (generation, dialect, proof) = (Some(generation), self.dialect, Proof::wanted(said));
-        Life { generation, floor, dialect, proof, ..Life::default() }
+        let (generation, dialect, proof) = (Some(generation), self.protocol, LivenessProof::wanted(said));
+        PeerIncarnation { generation, floor, protocol: dialect, proof, ..PeerIncarnation::default() }
     }
 
     /// The sequence number to acknowledge, which may date from before our own restart.
     ///
     /// The peer assumes that we know all its claims up to this number, so only heartbeats count. A heartbeat request
     /// can overtake a heartbeat that is still queued on a serial link.
-    pub(crate) fn heard_up_to(&self) -> Sequence {
+    pub(crate) fn received_up_to(&self) -> Sequence {
         if self.beat.is_some() { self.beat_number } else { self.newest() }
     }
 
     fn newest(&self) -> Sequence {
-        if self.series.has_begun() { self.series.last() } else { self.floor }
+        if self.window.has_begun() { self.window.last() } else { self.floor }
     }
 
     /// Forces the sequence number to be persisted again, since the last write may have been lost.
@@ -111,16 +115,16 @@ impl Life {
         let (generation, sequence) = (self.generation?, self.newest());
         let due = self
             .remembered
-            .is_none_or(|last| sequence.0.saturating_sub(last.0) >= REMEMBER_EVERY || (at_once && sequence > last));
-        (changed || due && self.series.has_begun()).then(|| {
+            .is_none_or(|last| sequence.0.saturating_sub(last.0) >= PERSIST_EVERY || (at_once && sequence > last));
+        (changed || due && self.window.has_begun()).then(|| {
             self.remembered = Some(sequence);
             (generation, sequence)
         })
     }
 
     /// Whether the peer has acknowledged our message with this sequence number, or a later one.
-    pub(crate) fn has_heard(&self, me: &NodeName, generation: Generation, sequence: Sequence) -> bool {
+    pub(crate) fn has_acknowledged(&self, me: &NodeName, generation: Generation, sequence: Sequence) -> bool {
         let Some(beat) = &self.beat else { return false };
-        beat.hears.iter().any(|h| h.node == *me && h.generation == generation && h.sequence >= sequence)
+        beat.acks.iter().any(|h| h.node == *me && h.generation == generation && h.sequence >= sequence)
     }
 }

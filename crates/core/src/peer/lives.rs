@@ -3,13 +3,13 @@
 //! See series.rs for sequence numbers within one incarnation.
 
 use crate::cluster::Cluster;
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
-use crate::node::HURRY;
+use crate::node::FAST_INTERVAL;
 use crate::output::{Event, Output};
 use crate::peer::candidate::JUMP_MAX;
 use crate::peer::verdict;
-use crate::peer::{Candidate, Peer, Place, Presence};
+use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
 use crate::settings::Failback;
 use crate::time::ms;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use std::time::Duration;
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a message relates to those already received.
-pub(crate) enum Freshness {
+pub(crate) enum MessageFreshness {
     /// From an older incarnation, or already received before this node started.
     Old,
     /// A duplicate or superseded message, which shows only that the link works.
@@ -35,45 +35,49 @@ impl Peer {
     ///
     /// Messages from another generation or from far ahead were not genuine and are discarded. Others were only waiting
     /// for a heartbeat after heavy loss, and are returned.
-    pub(super) fn drop_candidate(&mut self, heard: Sequence) -> Option<Candidate> {
+    pub(super) fn drop_candidate(&mut self, heard: Sequence) -> Option<PendingIncarnation> {
         let candidate = self.candidate.take()?;
         // A peer that was declared dead may resume with a much higher sequence number.
-        let last = if self.life.series.is_far(heard) { heard } else { self.life.series.last() };
+        let last = if self.incarnation.window.is_far(heard) { heard } else { self.incarnation.window.last() };
         let far = candidate.links().any(|(_, newest)| newest.0.saturating_sub(last.0) > JUMP_MAX);
-        (Some(candidate.generation()) == self.life.generation && !far).then_some(candidate)
+        (Some(candidate.generation()) == self.incarnation.generation && !far).then_some(candidate)
     }
 }
 
 impl Cluster {
-    pub(crate) fn freshness(&self, message: &Message) -> Freshness {
-        let Some(peer) = self.peers.get(&message.from) else { return Freshness::Old };
+    pub(crate) fn freshness(&self, message: &Message) -> MessageFreshness {
+        let Some(peer) = self.peers.get(&message.from) else { return MessageFreshness::Old };
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else {
-            return Freshness::Old;
+            return MessageFreshness::Old;
         };
-        let speaks = matches!(message.body, Body::Status { .. });
-        match peer.life.generation {
-            Some(known) if generation < known => Freshness::Old,
-            Some(known) if generation == known && peer.life.series.has_begun() => {
-                match peer.life.series.place(sequence) {
-                    Place::Repeated => Freshness::Repeated,
-                    Place::Late => Freshness::Late,
+        let speaks = matches!(message.body, MessageBody::Status { .. });
+        match peer.incarnation.generation {
+            Some(known) if generation < known => MessageFreshness::Old,
+            Some(known) if generation == known && peer.incarnation.window.has_begun() => {
+                match peer.incarnation.window.place(sequence) {
+                    SequencePosition::Repeated => MessageFreshness::Repeated,
+                    SequencePosition::Late => MessageFreshness::Late,
                     // After a shutdown, such a jump means that the peer restarted but could not persist a new
                     // generation.
-                    Place::Next if peer.life.series.is_far(sequence) && self.would_notice(peer) => Freshness::Doubtful,
+                    SequencePosition::Next if peer.incarnation.window.is_far(sequence) && self.would_notice(peer) => {
+                        MessageFreshness::Doubtful
+                    }
                     // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
                     // the peer so. Wait for a heartbeat.
-                    Place::Next if !speaks && !peer.life.series.is_near(sequence) => Freshness::Doubtful,
-                    Place::Next => Freshness::New,
+                    SequencePosition::Next if !speaks && !peer.incarnation.window.is_near(sequence) => {
+                        MessageFreshness::Doubtful
+                    }
+                    SequencePosition::Next => MessageFreshness::New,
                 }
             }
-            Some(known) if generation == known && sequence <= peer.life.floor => Freshness::Old,
-            _ => Freshness::Doubtful,
+            Some(known) if generation == known && sequence <= peer.incarnation.floor => MessageFreshness::Old,
+            _ => MessageFreshness::Doubtful,
         }
     }
 
     /// Whether the peer's sequence number is known well enough to rule out a large jump within the same incarnation.
     fn would_notice(&self, peer: &Peer) -> bool {
-        peer.presence == Presence::Left || peer.is_alive() && !self.has_missed(peer)
+        peer.presence == PeerPresence::Left || peer.is_alive() && !self.has_missed(peer)
     }
 
     /// Whether all that the peer sent during our last stall was lost, so that its next sequence number is
@@ -88,10 +92,10 @@ impl Cluster {
     /// Otherwise two nodes that both lost their state, or both received forged numbers, would reject each other for
     /// ever. This is safe even for a replay, which never shows more than the peer really knew.
     fn learn_of_us(&mut self, message: &Message) {
-        if let Body::Status { beat: Some(beat), .. } = &message.body
-            && let Some(hears) = beat.hears.iter().find(|h| h.node == self.settings.me).cloned()
+        if let MessageBody::Status { beat: Some(beat), .. } = &message.body
+            && let Some(hears) = beat.acks.iter().find(|h| h.node == self.settings.me).cloned()
         {
-            self.outlive(&hears);
+            self.raise_generation_past(&hears);
         }
     }
 
@@ -99,14 +103,14 @@ impl Cluster {
         self.learn_of_us(message);
         let now = self.clock.now;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
-        let (Some(heard), Some(known)) = (message.generation, peer.life.generation) else { return };
+        let (Some(heard), Some(known)) = (message.generation, peer.incarnation.generation) else { return };
         if heard <= known && peer.refused.life < Some(heard) {
             peer.refused.life = Some(heard);
             if peer.refused.told.is_some_and(|at| now.since(at) < REFUSED_PAUSE) {
                 return;
             }
             peer.refused.told = Some(now);
-            self.tell(Event::OldGeneration { node: message.from.clone(), heard, known });
+            self.emit(Event::OldGeneration { node: message.from.clone(), heard, known });
         }
     }
 
@@ -117,36 +121,36 @@ impl Cluster {
     pub(crate) fn refuse_overtaken(&mut self, message: &Message) {
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
         // A duplicate of the latest message is normal: it arrives once on each link.
-        if message.sequence >= Some(peer.life.series.last()) {
+        if message.sequence >= Some(peer.incarnation.window.last()) {
             return;
         }
         if peer.is_gone() && !peer.refused.overtaken {
             peer.refused.overtaken = true;
-            self.voice.speak_now();
+            self.sender.send_now();
         }
         self.learn_of_us(message);
     }
 
-    pub(crate) fn heard_doubtful(&mut self, link: &LinkName, message: Message) {
+    pub(crate) fn on_unconfirmed_message(&mut self, link: &LinkName, message: Message) {
         let from = message.from.clone();
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        peer.unstopped.doubt(&message);
-        let grew = Candidate::offer(&mut peer.candidate, link, message);
+        peer.unstopped.record_unconfirmed(&message);
+        let grew = PendingIncarnation::offer(&mut peer.candidate, link, message);
         // Reply immediately: a restarted peer needs our heartbeat, and a reply to a forged message does no harm.
-        if grew && self.clock.now.since(self.voice.last_said) >= HURRY {
-            self.voice.speak_now();
+        if grew && self.clock.now.since(self.sender.last_sent_at) >= FAST_INTERVAL {
+            self.sender.send_now();
         }
         self.try_candidate(&from);
     }
 
     /// Processes the messages that were buffered until a heartbeat arrived.
-    pub(crate) fn catch_up(&mut self, from: &NodeName, waited: Option<Candidate>) {
+    pub(crate) fn catch_up(&mut self, from: &NodeName, waited: Option<PendingIncarnation>) {
         let Some(waited) = waited else { return };
         let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
         for message in waited.into_messages() {
             match self.freshness(&message) {
-                Freshness::New => self.accept(message),
-                Freshness::Late => self.accept_late(message),
+                MessageFreshness::New => self.accept(message),
+                MessageFreshness::Late => self.accept_late(message),
                 _ => {}
             }
         }
@@ -155,8 +159,8 @@ impl Cluster {
 
     /// Whether the node has a newer incarnation that is not accepted yet. It has no acknowledgement from us, so it
     /// would not take a group that we release.
-    pub(crate) fn begins_anew(&self, node: &NodeName) -> bool {
-        self.peers.get(node).is_some_and(Peer::speaks_anew)
+    pub(crate) fn has_pending_incarnation(&self, node: &NodeName) -> bool {
+        self.peers.get(node).is_some_and(Peer::has_pending_incarnation)
     }
 
     /// Accepts the pending incarnations that have waited long enough.
@@ -172,7 +176,7 @@ impl Cluster {
     /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
     /// hold its groups.
     fn try_candidate(&mut self, from: &NodeName) {
-        let (patience, deadtime) = (self.patience(), self.deadtime());
+        let (patience, deadtime) = (self.max_heartbeat_gap(), self.deadtime());
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(candidate) = &peer.candidate else { return };
         // Our own stall does not extend this timeout: if the known incarnation were alive, its messages would have been
@@ -185,7 +189,7 @@ impl Cluster {
             return;
         }
         let Some(candidate) = peer.candidate.take() else { return };
-        self.begin_life(from, &candidate);
+        self.begin_peer_incarnation(from, &candidate);
         for (link, newest) in candidate.links() {
             self.seen_on(from, link, Some(newest));
         }
@@ -194,21 +198,22 @@ impl Cluster {
         }
     }
 
-    fn begin_life(&mut self, from: &NodeName, candidate: &Candidate) {
+    fn begin_peer_incarnation(&mut self, from: &NodeName, candidate: &PendingIncarnation) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         let generation = candidate.generation();
-        let restarted = peer.life.generation != Some(generation) || peer.presence == Presence::Left;
+        let restarted = peer.incarnation.generation != Some(generation) || peer.presence == PeerPresence::Left;
         let heard_before = peer.heard.last.is_some();
         // An announced restart counts neither as a crash nor as an absence.
-        let announced = peer.away.is_some();
+        let announced = peer.restart.is_some();
         let counts = restarted && !announced;
-        let held: Vec<GroupId> = peer.life.beat.iter().filter(|_| counts).flat_map(|beat| beat.ended_with()).collect();
-        peer.begin_life(generation, self.voice.said, self.clock.now);
+        let held: Vec<GroupId> =
+            peer.incarnation.beat.iter().filter(|_| counts).flat_map(|beat| beat.groups_at_crash()).collect();
+        peer.begin_incarnation(generation, self.sender.last_sequence, self.clock.now);
         if !announced {
-            verdict::owed_home(&mut self.groups, from);
+            verdict::mark_for_failback(&mut self.groups, from);
         }
         if restarted && heard_before {
-            self.tell(Event::PeerRestarted { node: from.clone(), generation });
+            self.emit(Event::PeerRestarted { node: from.clone(), generation });
         }
         self.note_crash(from, &held);
     }
@@ -226,27 +231,27 @@ impl Cluster {
             }
             let crashes = group.others.crashes.note(node, stable, now);
             if crashes > 1 && failback != Failback::Off && group.settings.home() == Some(node) {
-                let for_ms = ms(group.others.crashes.pause(node, stable, now));
+                let for_ms = ms(group.others.crashes.failback_delay(node, stable, now));
                 let (group, key) = (group.settings.id, group.settings.key.clone());
                 events.push(Event::HeldDown { group, key, node: node.clone(), crashes, for_ms });
             }
         }
-        events.into_iter().for_each(|event| self.outbox.tell(event));
+        events.into_iter().for_each(|event| self.outbox.emit(event));
     }
 
     /// Persists the sequence numbers of all peers, at shutdown.
-    pub(crate) fn remember_peers(&mut self) {
+    pub(crate) fn persist_peers(&mut self) {
         let peers: Vec<NodeName> = self.peers.keys().cloned().collect();
-        peers.iter().for_each(|node| self.remember_peer(node, true));
+        peers.iter().for_each(|node| self.persist_peer(node, true));
     }
 
     /// Persists the peer's sequence number and the groups that it failed to stop, if a write is due.
-    pub(crate) fn remember_peer(&mut self, node: &NodeName, at_once: bool) {
+    pub(crate) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         let unstopped = peer.unstopped();
-        if let Some((generation, sequence)) = peer.life.for_disk(at_once, unstopped != peer.unstopped.kept) {
+        if let Some((generation, sequence)) = peer.incarnation.for_disk(at_once, unstopped != peer.unstopped.kept) {
             peer.unstopped.kept.clone_from(&unstopped);
-            self.outbox.push(Output::RememberPeer { node: node.clone(), generation, sequence, unstopped });
+            self.outbox.push(Output::PersistPeer { node: node.clone(), generation, sequence, unstopped });
         }
     }
 
@@ -260,6 +265,6 @@ impl Cluster {
                 peer.name.clone()
             })
             .collect();
-        nodes.iter().for_each(|node| self.remember_peer(node, true));
+        nodes.iter().for_each(|node| self.persist_peer(node, true));
     }
 }

@@ -2,9 +2,9 @@
 //! processed.
 
 use crate::cluster::Cluster;
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{NodeName, Sequence};
-use crate::peer::{Peer, Presence};
+use crate::peer::{Peer, PeerPresence};
 use crate::time::Moment;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 const KEPT_MAX: usize = 16;
 /// The maximum number of extra heartbeats sent to get an acknowledgement. A legacy peer acknowledges every tenth
 /// message; the rest allows for loss.
-const HURRIED_MAX: u8 = 25;
+const EXTRA_HEARTBEATS_MAX: u8 = 25;
 /// The bounds of the interval between extra heartbeats.
 const FASTEST: Duration = Duration::from_millis(100);
 const SLOWEST: Duration = Duration::from_millis(200);
@@ -21,51 +21,55 @@ const BEATS_ENOUGH: u8 = 2;
 
 impl Cluster {
     /// Returns the message if it may be processed now, or defers it until the peer has proven that it is live.
-    pub(crate) fn sift(&mut self, message: Message) -> Option<Message> {
+    pub(crate) fn defer_unless_proven(&mut self, message: Message) -> Option<Message> {
         let peer = self.peers.get_mut(&message.from)?;
-        if peer.life.proof.given || matches!(message.body, Body::Status { .. } | Body::ReqNodes) {
+        if peer.incarnation.proof.given || matches!(message.body, MessageBody::Status { .. } | MessageBody::ReqNodes) {
             return Some(message);
         }
-        if peer.life.proof.kept.len() >= KEPT_MAX {
-            peer.life.proof.kept.pop_front();
+        if peer.incarnation.proof.kept.len() >= KEPT_MAX {
+            peer.incarnation.proof.kept.pop_front();
         }
-        peer.life.proof.kept.push_back(message);
+        peer.incarnation.proof.kept.push_back(message);
         None
     }
 
     /// Accepts an acknowledgement as proof if it is addressed to us and refers to a message that this incarnation sent
     /// after the peer was last gone.
-    pub(crate) fn heard_ack(&mut self, message: &Message, acknowledged: Sequence) {
+    pub(crate) fn on_ack(&mut self, message: &Message, acknowledged: Sequence) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
         let Some(peer) = self.peers.get(&message.from) else { return };
-        if addressed && acknowledged > self.proof_above(peer) && acknowledged <= self.voice.said {
+        if addressed && acknowledged > self.proof_above(peer) && acknowledged <= self.sender.last_sequence {
             self.prove(&message.from);
         }
     }
 
     /// Checks whether the peer's latest heartbeat proves that it is live.
-    pub(crate) fn weigh_beat(&mut self, from: &NodeName) {
+    pub(crate) fn check_liveness_proof(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.life.proof.beats = peer.life.proof.beats.saturating_add(1);
-        let (me, life) = (&self.settings.me, self.life.identity.generation);
-        peer.life.lags = peer.life.beat.is_some() && !peer.life.has_heard(me, life, self.voice.arrived());
-        let (enough, old) = (peer.life.proof.beats >= BEATS_ENOUGH && !peer.life.flow_control, peer.is_old());
+        peer.incarnation.proof.beats = peer.incarnation.proof.beats.saturating_add(1);
+        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        peer.incarnation.lags =
+            peer.incarnation.beat.is_some() && !peer.incarnation.has_acknowledged(me, life, self.sender.arrived());
+        let (enough, old) =
+            (peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control, peer.is_legacy());
         let Some(peer) = self.peers.get(from) else { return };
         let newer = Sequence(self.proof_above(peer).0.saturating_add(1));
-        if (old && enough) || peer.life.has_heard(&self.settings.me, self.life.identity.generation, newer) {
+        if (old && enough)
+            || peer.incarnation.has_acknowledged(&self.settings.me, self.incarnation.identity.generation, newer)
+        {
             self.prove(from);
         }
     }
 
     pub(crate) fn proof_above(&self, peer: &Peer) -> Sequence {
-        self.voice.before_first.max(peer.life.proof.above)
+        self.sender.before_first.max(peer.incarnation.proof.above)
     }
 
     fn prove(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.prove();
-        for message in std::mem::take(&mut peer.life.proof.kept) {
-            if self.peers.get(from).is_some_and(|p| p.presence != Presence::Left) {
+        for message in std::mem::take(&mut peer.incarnation.proof.kept) {
+            if self.peers.get(from).is_some_and(|p| p.presence != PeerPresence::Left) {
                 self.act_on(message);
             }
         }
@@ -73,20 +77,23 @@ impl Cluster {
 
     /// Whether extra heartbeats should be sent to get this legacy peer's acknowledgement.
     pub(crate) fn waits_for_ack(peer: &Peer) -> bool {
-        peer.is_old() && peer.life.flow_control && !peer.life.proof.given && peer.life.proof.hurried < HURRIED_MAX
+        peer.is_legacy()
+            && peer.incarnation.flow_control
+            && !peer.incarnation.proof.given
+            && peer.incarnation.proof.hurried < EXTRA_HEARTBEATS_MAX
     }
 
-    pub(crate) fn note_hurried(&mut self) {
+    pub(crate) fn count_extra_heartbeat(&mut self) {
         for peer in self.peers.values_mut().filter(|p| Self::waits_for_ack(p)) {
-            peer.life.proof.hurried += 1;
+            peer.incarnation.proof.hurried += 1;
         }
     }
 
     /// When the next extra heartbeat is due. Sending faster gains nothing: a legacy peer reacts only about once per
     /// keepalive, and a serial link carries about six heartbeats a second.
-    pub(crate) fn next_hurried(&self) -> Option<Moment> {
+    pub(crate) fn next_extra_heartbeat(&self) -> Option<Moment> {
         let keepalive = self.keepalive();
         let pause = (keepalive / 5).clamp(FASTEST, SLOWEST).min(keepalive);
-        self.peers.values().any(Self::waits_for_ack).then(|| self.voice.last_said + pause)
+        self.peers.values().any(Self::waits_for_ack).then(|| self.sender.last_sent_at + pause)
     }
 }

@@ -3,19 +3,19 @@
 //! See series.rs for the receive window.
 
 use crate::cluster::Cluster;
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{LinkName, NodeName, Sequence};
-use crate::node::Again;
+use crate::node::RetransmitResponse;
 use crate::output::{Event, Output};
-use crate::peer::Dialect;
+use crate::peer::PeerProtocol;
 
 impl Cluster {
     /// Handles a message without a sequence number. It must be from the peer's current incarnation, so that older
     /// replays have no effect.
-    pub(crate) fn heard_aside(&mut self, link: &LinkName, message: &Message) {
+    pub(crate) fn on_unsequenced_message(&mut self, link: &LinkName, message: &Message) {
         let from = &message.from;
         let Some(peer) = self.peers.get(from) else { return };
-        if !peer.is_alive() || message.generation != peer.life.generation {
+        if !peer.is_alive() || message.generation != peer.incarnation.generation {
             return;
         }
         self.seen_on(from, link, None);
@@ -23,9 +23,9 @@ impl Cluster {
             return;
         }
         match message.body {
-            Body::Ack { sequence } => self.heard_ack(message, sequence),
-            Body::Rexmit { first, last } => self.say_again(from, first, last),
-            Body::RexmitRefused { first, .. } => self.lost_for_good(from, first),
+            MessageBody::Ack { sequence } => self.on_ack(message, sequence),
+            MessageBody::Rexmit { first, last } => self.retransmit(from, first, last),
+            MessageBody::RexmitRefused { first, .. } => self.on_retransmission_refused(from, first),
             _ => {}
         }
     }
@@ -33,25 +33,27 @@ impl Cluster {
     /// Whether the message is addressed to this node or to all. A UUID takes precedence over a name.
     pub(crate) fn is_for_us(&self, message: &Message) -> bool {
         match (message.to_uuid.filter(|uuid| !uuid.is_nil()), &message.to) {
-            (Some(uuid), _) => uuid == self.life.identity.uuid,
+            (Some(uuid), _) => uuid == self.incarnation.identity.uuid,
             (None, Some(name)) => *name == self.settings.me,
             (None, None) => true,
         }
     }
 
-    fn say_again(&mut self, to: &NodeName, first: Sequence, last: Sequence) {
-        let said = (self.voice.first(), self.voice.said);
-        for answer in self.voice.history.again(first, last, said, self.clock.now) {
+    fn retransmit(&mut self, to: &NodeName, first: Sequence, last: Sequence) {
+        let said = (self.sender.first(), self.sender.last_sequence);
+        for answer in self.sender.history.retransmit(first, last, said, self.clock.now) {
             match answer {
-                Again::Say(message) => self.outbox.push(Output::Say(*message)),
-                Again::Gone(first, info) => self.say_aside(to, Body::RexmitRefused { first, info: info.to_owned() }),
+                RetransmitResponse::Say(message) => self.outbox.push(Output::Send(*message)),
+                RetransmitResponse::Gone(first, info) => {
+                    self.send_unsequenced(to, MessageBody::RexmitRefused { first, info: info.to_owned() })
+                }
             }
         }
     }
 
-    fn lost_for_good(&mut self, from: &NodeName, sequence: Sequence) {
-        if self.peers.get_mut(from).is_some_and(|p| p.life.series.give_up(sequence)) {
-            self.tell(Event::PacketGone { node: from.clone(), sequence });
+    fn on_retransmission_refused(&mut self, from: &NodeName, sequence: Sequence) {
+        if self.peers.get_mut(from).is_some_and(|p| p.incarnation.window.give_up(sequence)) {
+            self.emit(Event::PacketGone { node: from.clone(), sequence });
             self.acknowledge(from);
         }
     }
@@ -59,15 +61,15 @@ impl Cluster {
     /// Sends a legacy peer the acknowledgement that is due. Our generation selects which of every ten messages is
     /// acknowledged, so that nodes do not all reply at once.
     pub(crate) fn acknowledge(&mut self, to: &NodeName) {
-        let trigger = self.life.identity.generation.0 % 10;
-        let Some(peer) = self.peers.get_mut(to).filter(|p| p.is_old()) else { return };
-        let complete = peer.life.series.became_complete();
-        let due = if peer.life.flow_control { peer.life.series.due_ack(trigger) } else { None };
+        let trigger = self.incarnation.identity.generation.0 % 10;
+        let Some(peer) = self.peers.get_mut(to).filter(|p| p.is_legacy()) else { return };
+        let complete = peer.incarnation.window.became_complete();
+        let due = if peer.incarnation.flow_control { peer.incarnation.window.due_ack(trigger) } else { None };
         if complete {
-            self.tell(Event::PacketsComplete { node: to.clone() });
+            self.emit(Event::PacketsComplete { node: to.clone() });
         }
         if let Some(sequence) = due {
-            self.say_aside(to, Body::Ack { sequence });
+            self.send_unsequenced(to, MessageBody::Ack { sequence });
         }
     }
 
@@ -75,12 +77,12 @@ impl Cluster {
     /// A Systole peer uses the request to ask for a heartbeat.
     pub(crate) fn answer_nodes(&mut self, question: &Message) {
         let Some(peer) = self.peers.get(&question.from) else { return };
-        if peer.life.dialect == Dialect::Claims {
-            self.voice.speak_now();
+        if peer.incarnation.protocol == PeerProtocol::Claims {
+            self.sender.send_now();
         }
-        if peer.is_old() {
+        if peer.is_legacy() {
             let nodes = self.settings.nodes.clone();
-            self.say_to(&question.from, Body::RepNodes { nodes, deleted: Vec::new() });
+            self.send_to(&question.from, MessageBody::RepNodes { nodes, deleted: Vec::new() });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The receive window for one incarnation of a peer: which sequence numbers have arrived, are missing, or need
 //! acknowledging.
 
-use crate::clock::Clock;
+use crate::clock::CoreClock;
 use crate::names::Sequence;
 use crate::peer::candidate::JUMP_MAX;
 use crate::time::Moment;
@@ -13,20 +13,20 @@ use std::time::Duration;
 pub(crate) const MISSING_MAX: u64 = 250;
 /// The delay before a missing message is requested. Heartbeat sends some messages out of order, and on a serial link
 /// they arrive 100 ms apart.
-const FIRST_ASK: Duration = Duration::from_millis(100);
+const FIRST_REQUEST_DELAY: Duration = Duration::from_millis(100);
 /// The interval between retransmission requests for the same message.
-const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// The maximum number of requests in one batch. Batches are [`ASK_PAUSE`] apart.
-const ASKS_AT_ONCE: usize = 32;
-const ASK_PAUSE: Duration = Duration::from_millis(100);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum number of requests in one batch. Batches are [`BATCH_INTERVAL`] apart.
+const BATCH_MAX: usize = 32;
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// Give up on a message after this many requests (ten seconds). Heartbeat itself never gives up.
-const ASKS_MAX: u32 = 40;
+const REQUESTS_MAX: u32 = 40;
 /// Every tenth message is acknowledged.
 pub(crate) const ACK_EVERY: u64 = 10;
 
 /// The position of a sequence number in the receive window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum SequencePosition {
     /// Already received, or too old to matter.
     Repeated,
     /// Missing until now.
@@ -37,14 +37,14 @@ pub(crate) enum Place {
 
 /// The retry state of a missing message.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Missing {
+struct MissingMessage {
     asks: u32,
     next_ask: Moment,
 }
 
 /// The retransmission requests that are due.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Requests {
+pub(crate) struct RetransmitRequests {
     /// The sequence numbers to request, each in its own message.
     pub(crate) ask: Vec<Sequence>,
     /// Inclusive ranges of the numbers that are requested for the first time.
@@ -55,10 +55,10 @@ pub(crate) struct Requests {
 
 /// The sequence numbers received from one incarnation. Tracks at most [`MISSING_MAX`] missing messages.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Series {
+pub(crate) struct ReceiveWindow {
     /// The highest sequence number received. `None` before the first message.
     last: Option<u64>,
-    missing: BTreeMap<u64, Missing>,
+    missing: BTreeMap<u64, MissingMessage>,
     acknowledged: u64,
     /// No request before this moment.
     pause_until: Moment,
@@ -66,13 +66,13 @@ pub(crate) struct Series {
     asked: bool,
 }
 
-impl Series {
+impl ReceiveWindow {
     /// Classifies a sequence number without recording it.
-    pub(crate) fn place(&self, number: Sequence) -> Place {
+    pub(crate) fn place(&self, number: Sequence) -> SequencePosition {
         match self.last {
-            Some(last) if number.0 <= last && self.missing.contains_key(&number.0) => Place::Late,
-            Some(last) if number.0 <= last => Place::Repeated,
-            _ => Place::Next,
+            Some(last) if number.0 <= last && self.missing.contains_key(&number.0) => SequencePosition::Late,
+            Some(last) if number.0 <= last => SequencePosition::Repeated,
+            _ => SequencePosition::Next,
         }
     }
 
@@ -87,16 +87,16 @@ impl Series {
     }
 
     /// Records a sequence number; duplicates change nothing. An incarnation may start at any number.
-    pub(crate) fn count(&mut self, number: Sequence, now: Moment) -> Place {
+    pub(crate) fn count(&mut self, number: Sequence, now: Moment) -> SequencePosition {
         let place = self.place(number);
         match (place, self.last) {
-            (Place::Repeated, _) => {}
-            (Place::Late, _) => drop(self.missing.remove(&number.0)),
-            (Place::Next, None) => {
+            (SequencePosition::Repeated, _) => {}
+            (SequencePosition::Late, _) => drop(self.missing.remove(&number.0)),
+            (SequencePosition::Next, None) => {
                 self.last = Some(number.0);
                 self.acknowledged = number.0.saturating_sub(1);
             }
-            (Place::Next, Some(last)) => {
+            (SequencePosition::Next, Some(last)) => {
                 self.note_hole(last, number.0, now);
                 self.last = Some(number.0);
             }
@@ -111,7 +111,7 @@ impl Series {
             self.acknowledged = number.saturating_sub(1);
             return;
         }
-        let unasked = Missing { asks: 0, next_ask: now + FIRST_ASK };
+        let unasked = MissingMessage { asks: 0, next_ask: now + FIRST_REQUEST_DELAY };
         self.missing.extend((last.saturating_add(1)..number).map(|n| (n, unasked)));
         while self.missing.len() > usize::try_from(MISSING_MAX).unwrap_or(usize::MAX) {
             self.missing.pop_first();
@@ -160,8 +160,8 @@ impl Series {
     }
 
     /// Returns the retransmission requests that are due, and marks them as sent.
-    pub(crate) fn requests(&mut self, clock: &Clock) -> Requests {
-        let mut requests = Requests::default();
+    pub(crate) fn requests(&mut self, clock: &CoreClock) -> RetransmitRequests {
+        let mut requests = RetransmitRequests::default();
         // The final `due` call of this loop schedules the wake-up for the next request.
         while self.next_request().is_some_and(|at| clock.due(at)) {
             self.request(&mut requests, clock.now);
@@ -169,20 +169,20 @@ impl Series {
         requests
     }
 
-    fn request(&mut self, requests: &mut Requests, now: Moment) {
+    fn request(&mut self, requests: &mut RetransmitRequests, now: Moment) {
         for (number, missing) in self.missing.iter_mut().filter(|(_, m)| m.next_ask <= now) {
-            if missing.asks >= ASKS_MAX {
+            if missing.asks >= REQUESTS_MAX {
                 requests.gone.push(Sequence(*number));
                 continue;
             }
-            if requests.ask.len() >= ASKS_AT_ONCE {
+            if requests.ask.len() >= BATCH_MAX {
                 break;
             }
             if missing.asks == 0 {
                 note_run(&mut requests.lost, *number);
             }
             missing.asks += 1;
-            missing.next_ask = now + ASK_AGAIN;
+            missing.next_ask = now + REQUEST_INTERVAL;
             requests.ask.push(Sequence(*number));
         }
         for number in &requests.gone {
@@ -190,7 +190,7 @@ impl Series {
         }
         if !requests.ask.is_empty() {
             self.asked = true;
-            self.pause_until = now + ASK_PAUSE;
+            self.pause_until = now + BATCH_INTERVAL;
         }
     }
 

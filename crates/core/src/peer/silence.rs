@@ -2,24 +2,24 @@
 //!
 //! See verdict.rs and signs.rs for when it is declared dead.
 
-use crate::clock::Clock;
+use crate::clock::CoreClock;
 use crate::names::{LinkName, Sequence};
-use crate::pulse::Protocol;
-use crate::question::Pulse;
-use crate::table::Table;
+use crate::pulse::HostProbeProtocol;
+use crate::question::HostCheckResult;
+use crate::table::SmallMap;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// The time since a peer's last message, excluding stalls during which this node could not receive.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Silence {
+pub(crate) struct SilenceTimer {
     counted_from: Moment,
 }
 
-impl Silence {
+impl SilenceTimer {
     pub(crate) fn starting(now: Moment) -> Self {
-        Silence { counted_from: now }
+        SilenceTimer { counted_from: now }
     }
 
     /// The length of the silence at time `at`.
@@ -28,8 +28,8 @@ impl Silence {
     }
 
     /// Returns whichever of the two silences began later.
-    pub(crate) fn shorter(self, other: Silence) -> Silence {
-        Silence { counted_from: self.counted_from.max(other.counted_from) }
+    pub(crate) fn shorter(self, other: SilenceTimer) -> SilenceTimer {
+        SilenceTimer { counted_from: self.counted_from.max(other.counted_from) }
     }
 
     /// The moment at which the silence will have lasted `span`.
@@ -39,21 +39,21 @@ impl Silence {
 
     /// Subtracts a local stall. A long stall restarts the timer, because messages may have been dropped and the peer
     /// must get a full timeout.
-    pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
+    pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
         self.counted_from = if long { now } else { (self.counted_from + stall).min(now) };
     }
 }
 
 /// The heartbeat requests sent to a peer since its last message.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Asked {
+pub(crate) struct HeartbeatRequests {
     pub(crate) count: u32,
     /// When the latest request was sent.
     pub(crate) at: Moment,
     first: Moment,
 }
 
-impl Asked {
+impl HeartbeatRequests {
     /// When the first request was sent, if any was.
     pub(crate) fn first(&self) -> Option<Moment> {
         (self.count > 0).then_some(self.first)
@@ -61,20 +61,20 @@ impl Asked {
 
     /// Counts a request sent at `now`.
     pub(crate) fn note(&mut self, now: Moment) {
-        *self = Asked { count: self.count.saturating_add(1), at: now, first: self.first().unwrap_or(now) };
+        *self = HeartbeatRequests { count: self.count.saturating_add(1), at: now, first: self.first().unwrap_or(now) };
     }
 }
 
 /// The state of one link to one peer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Sight {
+pub(crate) struct PeerLink {
     pub(crate) up: bool,
     pub(crate) last: Option<Moment>,
     /// Since when the link has been up continuously.
     pub(crate) up_since: Option<Moment>,
     /// The highest sequence number of the peer's current incarnation received on this link.
     newest: Option<Sequence>,
-    pub(crate) silence: Silence,
+    pub(crate) silence: SilenceTimer,
     /// When the peer's host last reported on this link that the heartbeat port is closed.
     pub(crate) refused: Option<Moment>,
     /// The last measured delay of this link relative to the fastest one.
@@ -86,36 +86,46 @@ pub(crate) struct Sight {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Links {
-    pub(crate) sights: Table<LinkName, Sight>,
+pub(crate) struct PeerLinks {
+    #[serde(rename = "sights")]
+    pub(crate) states: SmallMap<LinkName, PeerLink>,
     /// The latest carrier loss on a link that carried the peer's heartbeats.
-    pub(crate) cut: Option<Cut>,
+    #[serde(rename = "cut")]
+    pub(crate) carrier_loss: Option<LinkCarrierLoss>,
 }
 
-impl Links {
-    pub(crate) fn unseen(links: &[LinkName], now: Moment) -> Links {
-        let (silence, lag) = (Silence::starting(now), Duration::ZERO);
-        let sight =
-            Sight { up: false, last: None, up_since: None, newest: None, silence, refused: None, lag, awaited: None };
-        Links { sights: links.iter().map(|link| (link.clone(), sight.clone())).collect(), cut: None }
+impl PeerLinks {
+    pub(crate) fn unseen(links: &[LinkName], now: Moment) -> PeerLinks {
+        let (silence, lag) = (SilenceTimer::starting(now), Duration::ZERO);
+        let sight = PeerLink {
+            up: false,
+            last: None,
+            up_since: None,
+            newest: None,
+            silence,
+            refused: None,
+            lag,
+            awaited: None,
+        };
+        PeerLinks { states: links.iter().map(|link| (link.clone(), sight.clone())).collect(), carrier_loss: None }
     }
 
     /// Records a message on a link, and returns true if that brings the link up. Ignores possible replays: numbers
     /// already seen on this link, or from before this node started.
-    pub(crate) fn see(&mut self, link: &LinkName, number: Option<Sequence>, floor: Sequence, now: Moment) -> bool {
-        let Some(sight) = self.sights.get_mut(link) else { return false };
+    pub(crate) fn record(&mut self, link: &LinkName, number: Option<Sequence>, floor: Sequence, now: Moment) -> bool {
+        let Some(sight) = self.states.get_mut(link) else { return false };
         if number.is_some() && number <= sight.newest.max(Some(floor).filter(|floor| floor.0 > 0)) {
             return false;
         }
         sight.newest = sight.newest.max(number);
         sight.last = Some(now);
-        sight.silence = Silence::starting(now);
+        sight.silence = SilenceTimer::starting(now);
         sight.up_since = sight.up_since.filter(|_| sight.up).or(Some(now));
         if let Some((_, since)) = sight.awaited.take_if(|(awaited, _)| Some(*awaited) <= number) {
             sight.lag = now.since(since);
         }
         let comes_up = !std::mem::replace(&mut sight.up, true);
-        for behind in self.sights.values_mut().filter(|other| other.newest < number) {
+        for behind in self.states.values_mut().filter(|other| other.newest < number) {
             behind.awaited = behind.awaited.or(number.zip(Some(now)));
         }
         comes_up
@@ -123,13 +133,13 @@ impl Links {
 
     /// Forgets the sequence numbers, because a new incarnation may start at any number.
     pub(crate) fn forget_numbers(&mut self) {
-        self.sights.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
+        self.states.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
     }
 
     /// Marks the links that have been silent for `span` as down, and returns their names.
-    pub(crate) fn drop_silent(&mut self, clock: &Clock, span: Duration) -> Vec<LinkName> {
+    pub(crate) fn drop_silent(&mut self, clock: &CoreClock, span: Duration) -> Vec<LinkName> {
         let mut dropped = Vec::new();
-        for (name, sight) in self.sights.iter_mut() {
+        for (name, sight) in self.states.iter_mut() {
             if sight.up && clock.due(sight.silence.reaches(span)) {
                 sight.up = false;
                 dropped.push(name.clone());
@@ -139,41 +149,43 @@ impl Links {
     }
 
     /// Restarts the timeouts of all links, after a silence that was not a link fault.
-    pub(crate) fn start_anew(&mut self, now: Moment) {
-        self.sights.values_mut().for_each(|sight| sight.silence = Silence::starting(now));
+    pub(crate) fn restart_timeouts(&mut self, now: Moment) {
+        self.states.values_mut().for_each(|sight| sight.silence = SilenceTimer::starting(now));
     }
 
-    pub(crate) fn excuse(&mut self, now: Moment, stall: Duration, long: bool) {
-        self.sights.values_mut().for_each(|sight| sight.silence.excuse(now, stall, long));
+    pub(crate) fn discount_stall(&mut self, now: Moment, stall: Duration, long: bool) {
+        self.states.values_mut().for_each(|sight| sight.silence.discount_stall(now, stall, long));
     }
 }
 
 /// A loss of carrier on a link to the peer.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Cut {
+pub(crate) struct LinkCarrierLoss {
     pub(crate) at: Moment,
     pub(crate) link: LinkName,
-    pub(crate) examination: Examination,
+    #[serde(rename = "examination")]
+    pub(crate) host_check: HostCheckState,
 }
 
 /// The progress of a host check, in which the hands process tests whether the peer's host is up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Examination {
+pub(crate) enum HostCheckState {
     Wanted,
     Running,
-    Over(Pulse),
+    Over(HostCheckResult),
 }
 
 /// The state of the host probe for one peer.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Pulsing {
+pub(crate) struct HostProbeState {
     /// The links being probed. Empty while the probe is off.
     pub(crate) links: Vec<LinkName>,
     /// The protocol that the host replies to, or `None` while it does not reply.
-    pub(crate) answers: Option<Protocol>,
+    pub(crate) answers: Option<HostProbeProtocol>,
     /// An interruption of probe replies that began after the peer's last message.
-    pub(crate) stop: Option<Stop>,
+    #[serde(rename = "stop")]
+    pub(crate) outage: Option<ProbeOutage>,
     /// A gap after which heartbeats resumed before probe replies did. It is recorded if replies resume by the given
     /// deadline.
     #[serde(default)]
@@ -185,12 +197,13 @@ pub(crate) struct Pulsing {
 
 /// An interruption of a host's probe replies.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Stop {
-    pub(crate) protocol: Protocol,
+pub(crate) struct ProbeOutage {
+    pub(crate) protocol: HostProbeProtocol,
     /// The time since the last probe reply.
-    pub(crate) silence: Silence,
+    pub(crate) silence: SilenceTimer,
     pub(crate) noticed: Moment,
-    pub(crate) examination: Examination,
+    #[serde(rename = "examination")]
+    pub(crate) host_check: HostCheckState,
     /// When the host replied again.
     pub(crate) over: Option<Moment>,
 }

@@ -3,14 +3,14 @@
 //! The peer's current claims replace this record once it has proven that it is live.
 
 use crate::beat::{Beat, ClaimState};
-use crate::message::{Body, Message};
+use crate::message::{Message, MessageBody};
 use crate::names::{Generation, GroupId, Sequence};
 use crate::peer::Peer;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Unstopped {
+pub(crate) struct FailedStops {
     /// Failed stops of earlier incarnations. A replayed heartbeat of a newer one must not clear them.
     before: BTreeSet<GroupId>,
     /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
@@ -21,26 +21,26 @@ pub(crate) struct Unstopped {
     pub(super) kept: BTreeSet<GroupId>,
 }
 
-impl Unstopped {
+impl FailedStops {
     /// Restores the persisted set.
-    pub(super) fn remembered(kept: BTreeSet<GroupId>) -> Unstopped {
-        Unstopped { before: kept.clone(), doubted: None, kept }
+    pub(super) fn remembered(kept: BTreeSet<GroupId>) -> FailedStops {
+        FailedStops { before: kept.clone(), doubted: None, kept }
     }
 
     /// Clears the record, because the peer's current claims supersede it.
-    pub(super) fn is_replaced(&mut self) {
+    pub(super) fn clear(&mut self) {
         (self.before, self.doubted) = (BTreeSet::new(), None);
     }
 
     /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.
-    pub(crate) fn outlives(&mut self, beat: &Beat) {
+    pub(crate) fn keep_from(&mut self, beat: &Beat) {
         self.before.extend(blocked(beat));
     }
 
     /// Records the failed stops from an unconfirmed heartbeat.
-    pub(crate) fn doubt(&mut self, message: &Message) {
+    pub(crate) fn record_unconfirmed(&mut self, message: &Message) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return };
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         let number = (generation, sequence);
         if self.doubted.as_ref().is_none_or(|(known, _)| *known < number) {
             self.doubted = Some((number, blocked(beat).collect()));
@@ -65,7 +65,7 @@ impl Unstopped {
 impl Peer {
     /// All groups that may still run on the peer after a failed stop.
     pub(super) fn unstopped(&self) -> BTreeSet<GroupId> {
-        let said = self.life.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| blocked(beat));
+        let said = self.incarnation.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| blocked(beat));
         said.chain(self.unstopped.groups().copied()).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! Evaluates the probes that a standby sends to one service address and its ports.
 
-use super::{Check, Health, Safeguard};
+use super::{Safeguard, SafeguardCheck, SafeguardHealth};
 use crate::names::NodeName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ pub const MISSES: u32 = 4;
 /// The part of a service address that a probe tests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum Target {
+pub enum ServiceTarget {
     Address,
     Port(u16),
 }
@@ -22,7 +22,7 @@ pub enum Target {
 /// The result of one probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Response {
+pub enum ServiceResponse {
     Open,
     Refused,
     Silent,
@@ -31,92 +31,96 @@ pub enum Response {
 }
 
 /// The confirmed result for each target, with the address first.
-pub type Results = Vec<(Target, Response)>;
+pub type ServiceResults = Vec<(ServiceTarget, ServiceResponse)>;
 
 /// The probes since the group started on its active node.
 #[derive(Debug, Clone, Default)]
-pub struct ProbeSeries(BTreeMap<Target, Streak>);
+pub struct ProbeSeries(BTreeMap<ServiceTarget, MissStreak>);
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Streak {
-    certain: Option<Response>,
+struct MissStreak {
+    certain: Option<ServiceResponse>,
     misses: u32,
 }
 
 impl ProbeSeries {
     /// Records one probe. A success counts immediately, a failure after [`MISSES`] in a row.
-    pub fn record(&mut self, target: Target, response: Response) {
+    pub fn record(&mut self, target: ServiceTarget, response: ServiceResponse) {
         let streak = self.0.entry(target).or_default();
-        streak.misses = if response == Response::Open { 0 } else { streak.misses.saturating_add(1) };
+        streak.misses = if response == ServiceResponse::Open { 0 } else { streak.misses.saturating_add(1) };
         if streak.misses == 0 || streak.misses >= MISSES {
             streak.certain = Some(response);
         }
     }
 
     /// Drops the targets that are no longer probed.
-    pub fn retain(&mut self, is_probed: impl Fn(Target) -> bool) {
+    pub fn retain(&mut self, is_probed: impl Fn(ServiceTarget) -> bool) {
         self.0.retain(|target, _| is_probed(*target));
     }
 
     /// The number of failed probes since the last answer.
-    pub fn misses(&self, target: Target) -> u32 {
+    pub fn misses(&self, target: ServiceTarget) -> u32 {
         self.0.get(&target).map_or(0, |streak| streak.misses)
     }
 
     /// Returns the confirmed result of each target that has one.
-    pub fn results(&self) -> Results {
+    pub fn results(&self) -> ServiceResults {
         self.0.iter().filter_map(|(target, streak)| Some((*target, streak.certain?))).collect()
     }
 }
 
 /// The targets that have answered a peer, on any node. Only these count: a firewall may never let the peer in.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProvenTargets(Vec<Proven>);
+pub struct ProvenTargets(Vec<ProvenTarget>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Proven {
-    target: Target,
+struct ProvenTarget {
+    target: ServiceTarget,
     /// The node on which the target last answered, unless it has refused connections there since.
     works_on: Option<NodeName>,
 }
 
 impl ProvenTargets {
     /// Returns the targets that have answered at least once.
-    pub fn targets(&self) -> impl Iterator<Item = Target> {
+    pub fn targets(&self) -> impl Iterator<Item = ServiceTarget> {
         self.0.iter().map(|proven| proven.target)
     }
 
     /// Records the probe results for a group that runs on `active`.
-    pub fn learn(&mut self, results: &Results, active: &NodeName) {
+    pub fn learn(&mut self, results: &ServiceResults, active: &NodeName) {
         for &(target, response) in results {
             match (self.0.iter_mut().find(|proven| proven.target == target), response) {
-                (Some(proven), Response::Open) => proven.works_on = Some(active.clone()),
-                (None, Response::Open) => self.0.push(Proven { target, works_on: Some(active.clone()) }),
-                (Some(proven), Response::Refused) => _ = proven.works_on.take_if(|node| node == active),
+                (Some(proven), ServiceResponse::Open) => proven.works_on = Some(active.clone()),
+                (None, ServiceResponse::Open) => self.0.push(ProvenTarget { target, works_on: Some(active.clone()) }),
+                (Some(proven), ServiceResponse::Refused) => _ = proven.works_on.take_if(|node| node == active),
                 _ => {}
             }
         }
     }
 
     /// Stops expecting the target to answer.
-    pub fn forget(&mut self, target: Target) {
+    pub fn forget(&mut self, target: ServiceTarget) {
         self.0.retain(|proven| proven.target != target);
     }
 
     /// Returns the failed results of targets that have answered before.
-    pub fn failures(&self, results: &Results) -> Results {
-        let counts = |target: Target| self.targets().any(|proven| proven == target);
-        results.iter().copied().filter(|(target, response)| *response != Response::Open && counts(*target)).collect()
+    pub fn failures(&self, results: &ServiceResults) -> ServiceResults {
+        let counts = |target: ServiceTarget| self.targets().any(|proven| proven == target);
+        results
+            .iter()
+            .copied()
+            .filter(|(target, response)| *response != ServiceResponse::Open && counts(*target))
+            .collect()
     }
 
     /// Returns the overall health. It is unknown until every target that has answered before has a result.
-    pub fn health(&self, results: &Results) -> Health {
-        if self.failures(results).iter().any(|(_, response)| *response != Response::Unsent) {
-            Health::Failed
-        } else if self.targets().all(|target| results.contains(&(target, Response::Open))) {
-            Health::Healthy
+    pub fn health(&self, results: &ServiceResults) -> SafeguardHealth {
+        if self.failures(results).iter().any(|(_, response)| *response != ServiceResponse::Unsent) {
+            SafeguardHealth::Failed
+        } else if self.targets().all(|target| results.contains(&(target, ServiceResponse::Open))) {
+            SafeguardHealth::Healthy
         } else {
-            Health::Unknown
+            SafeguardHealth::Unknown
         }
     }
 
@@ -124,20 +128,26 @@ impl ProvenTargets {
     ///
     /// A timeout does not count, because the prober may be at fault. A port that has refused on both nodes is no reason
     /// to move again.
-    pub fn broken_by_move(&self, results: &Results, active: &NodeName) -> Vec<(u16, NodeName)> {
-        let refusing = self.0.iter().filter(|proven| results.contains(&(proven.target, Response::Refused)));
+    pub fn broken_by_move(&self, results: &ServiceResults, active: &NodeName) -> Vec<(u16, NodeName)> {
+        let refusing = self.0.iter().filter(|proven| results.contains(&(proven.target, ServiceResponse::Refused)));
         let moved = refusing.filter_map(|proven| match (proven.target, &proven.works_on) {
-            (Target::Port(port), Some(node)) if node != active => Some((port, node.clone())),
+            (ServiceTarget::Port(port), Some(node)) if node != active => Some((port, node.clone())),
             _ => None,
         });
         moved.collect()
     }
 }
 
-impl Check {
+impl SafeguardCheck {
     /// The check of all service addresses together.
-    pub fn of_service(result: Health, reason: Option<String>, age_ms: Option<u64>) -> Check {
-        Check { safeguard: Safeguard::Service, subject: "the service probe".to_owned(), result, reason, age_ms }
+    pub fn of_service(result: SafeguardHealth, reason: Option<String>, age_ms: Option<u64>) -> SafeguardCheck {
+        SafeguardCheck {
+            safeguard: Safeguard::Service,
+            subject: "the service probe".to_owned(),
+            result,
+            reason,
+            age_ms,
+        }
     }
 }
 
@@ -146,44 +156,45 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    const WEB: Target = Target::Port(80);
+    const WEB: ServiceTarget = ServiceTarget::Port(80);
 
     fn proven_on_alpha() -> (ProvenTargets, [NodeName; 2]) {
         let (mut proven, nodes) =
             (ProvenTargets::default(), ["alpha", "beta"].map(|name| NodeName::new(name).unwrap()));
-        proven.learn(&vec![(WEB, Response::Open), (Target::Port(22), Response::Silent)], &nodes[0]);
+        proven
+            .learn(&vec![(WEB, ServiceResponse::Open), (ServiceTarget::Port(22), ServiceResponse::Silent)], &nodes[0]);
         (proven, nodes)
     }
 
     #[test]
     fn only_an_unbroken_run_of_misses_is_a_failure() {
         let (proven, mut series) = (proven_on_alpha().0, ProbeSeries::default());
-        assert_eq!(proven.health(&series.results()), Health::Unknown);
+        assert_eq!(proven.health(&series.results()), SafeguardHealth::Unknown);
         for _ in 0..2 {
-            series.record(WEB, Response::Open);
-            (1..MISSES).for_each(|_| series.record(WEB, Response::Silent));
-            assert_eq!(proven.health(&series.results()), Health::Healthy);
+            series.record(WEB, ServiceResponse::Open);
+            (1..MISSES).for_each(|_| series.record(WEB, ServiceResponse::Silent));
+            assert_eq!(proven.health(&series.results()), SafeguardHealth::Healthy);
         }
-        series.record(WEB, Response::Silent);
-        assert_eq!(proven.health(&series.results()), Health::Failed);
-        assert_eq!(proven.health(&vec![(WEB, Response::Unsent)]), Health::Unknown);
+        series.record(WEB, ServiceResponse::Silent);
+        assert_eq!(proven.health(&series.results()), SafeguardHealth::Failed);
+        assert_eq!(proven.health(&vec![(WEB, ServiceResponse::Unsent)]), SafeguardHealth::Unknown);
     }
 
     #[test]
     fn a_port_that_never_answered_does_not_count() {
-        let results = vec![(Target::Port(22), Response::Silent), (WEB, Response::Open)];
-        assert_eq!(proven_on_alpha().0.health(&results), Health::Healthy);
+        let results = vec![(ServiceTarget::Port(22), ServiceResponse::Silent), (WEB, ServiceResponse::Open)];
+        assert_eq!(proven_on_alpha().0.health(&results), SafeguardHealth::Healthy);
     }
 
     #[test]
     fn a_port_that_refuses_everywhere_fails_one_start_only() {
-        let ((mut proven, [alpha, beta]), refused) = (proven_on_alpha(), vec![(WEB, Response::Refused)]);
-        assert_eq!(proven.broken_by_move(&vec![(WEB, Response::Silent)], &beta), []);
+        let ((mut proven, [alpha, beta]), refused) = (proven_on_alpha(), vec![(WEB, ServiceResponse::Refused)]);
+        assert_eq!(proven.broken_by_move(&vec![(WEB, ServiceResponse::Silent)], &beta), []);
         proven.learn(&refused, &beta);
         assert_eq!(proven.broken_by_move(&refused, &beta), [(80, alpha.clone())]);
         assert_eq!(proven.broken_by_move(&refused, &alpha), []);
         proven.learn(&refused, &alpha);
         assert_eq!(proven.broken_by_move(&refused, &beta), []);
-        assert_eq!(proven.health(&refused), Health::Failed);
+        assert_eq!(proven.health(&refused), SafeguardHealth::Failed);
     }
 }

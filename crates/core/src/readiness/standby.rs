@@ -1,6 +1,6 @@
 //! Evaluates a standby's self-checks: it must be able to start every group, and must not run any of their resources.
 
-use super::{Check, Health, Safeguard};
+use super::{Safeguard, SafeguardCheck, SafeguardHealth};
 use crate::names::NodeName;
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ pub enum StandbyFault {
 }
 
 #[derive(Debug, Clone)]
-enum Suspicion {
+enum FaultState {
     /// The fault is not reported yet, because an operator may be in the middle of a change.
     SeenOnce,
     Confirmed(String),
@@ -21,16 +21,16 @@ enum Suspicion {
 
 /// The faults that the last checks found, by kind and subject.
 #[derive(Debug, Clone, Default)]
-pub struct StandbyEvidence(BTreeMap<(StandbyFault, String), Suspicion>);
+pub struct StandbyEvidence(BTreeMap<(StandbyFault, String), FaultState>);
 
 impl StandbyEvidence {
     /// Takes the result of one check. A problem is unknown the first time, and failed if the next check finds it too.
-    pub fn record(&mut self, fault: StandbyFault, subject: &str, problem: Option<&str>) -> Health {
+    pub fn record(&mut self, fault: StandbyFault, subject: &str, problem: Option<&str>) -> SafeguardHealth {
         let key = (fault, subject.to_owned());
         let (suspicion, health) = match (problem, self.0.remove(&key)) {
-            (None, _) => return Health::Healthy,
-            (Some(_), None) => (Suspicion::SeenOnce, Health::Unknown),
-            (Some(why), Some(_)) => (Suspicion::Confirmed(why.to_owned()), Health::Failed),
+            (None, _) => return SafeguardHealth::Healthy,
+            (Some(_), None) => (FaultState::SeenOnce, SafeguardHealth::Unknown),
+            (Some(why), Some(_)) => (FaultState::Confirmed(why.to_owned()), SafeguardHealth::Failed),
         };
         self.0.insert(key, suspicion);
         health
@@ -42,13 +42,13 @@ impl StandbyEvidence {
     }
 
     /// Summarises the standby's state. The first confirmed fault fails the check.
-    pub fn check(&self, node: &NodeName, age_ms: Option<u64>) -> Check {
+    pub fn check(&self, node: &NodeName, age_ms: Option<u64>) -> SafeguardCheck {
         let reason = self.0.values().find_map(|suspicion| match suspicion {
-            Suspicion::SeenOnce => None,
-            Suspicion::Confirmed(why) => Some(why.clone()),
+            FaultState::SeenOnce => None,
+            FaultState::Confirmed(why) => Some(why.clone()),
         });
-        let result = if reason.is_some() { Health::Failed } else { Health::Healthy };
-        Check { safeguard: Safeguard::Standby, subject: format!("the standby {node}"), result, reason, age_ms }
+        let result = if reason.is_some() { SafeguardHealth::Failed } else { SafeguardHealth::Healthy };
+        SafeguardCheck { safeguard: Safeguard::Standby, subject: format!("the standby {node}"), result, reason, age_ms }
     }
 }
 
@@ -58,5 +58,14 @@ fn a_fault_counts_when_two_checks_in_a_row_find_it() {
     let mut evidence = StandbyEvidence::default();
     let results = [Some("runs"), None, Some("runs"), Some("runs"), None]
         .map(|problem| evidence.record(StandbyFault::Stray, "nginx", problem));
-    assert_eq!(results, [Health::Unknown, Health::Healthy, Health::Unknown, Health::Failed, Health::Healthy]);
+    assert_eq!(
+        results,
+        [
+            SafeguardHealth::Unknown,
+            SafeguardHealth::Healthy,
+            SafeguardHealth::Unknown,
+            SafeguardHealth::Failed,
+            SafeguardHealth::Healthy
+        ]
+    );
 }

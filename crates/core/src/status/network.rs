@@ -1,9 +1,9 @@
 //! The network part of a group's status: how fast a failure is detected, and where the service addresses are.
 
 use crate::names::NodeName;
-use crate::pulse::Protocol;
-use crate::question::Probing;
-use crate::settings::{GroupSettings, Settings};
+use crate::pulse::HostProbeProtocol;
+use crate::question::ArpProbeMode;
+use crate::settings::{ClusterSettings, GroupSettings};
 use crate::time::ms;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct GroupNetwork {
     /// The failure detection time. Known on a standby that sees the active node, and on any node if the configuration
     /// rules out the host probe.
-    pub detection: Option<Detection>,
+    pub detection: Option<DetectionTime>,
     /// The services run here without their addresses, until the peer confirms that it has not taken over.
     pub suspended: bool,
     /// The group runs here, but neither the peer nor a neighbour answers this node.
@@ -24,7 +24,7 @@ pub struct GroupNetwork {
 
 /// The time from a power failure of the active node to the decision to fail over. Fencing and the start of the services follow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Detection {
+pub struct DetectionTime {
     pub within_ms: u64,
     pub limit: DetectionLimit,
 }
@@ -49,39 +49,41 @@ pub enum DetectionLimit {
     NoNeighbour,
 }
 
-impl Detection {
+impl DetectionTime {
     /// Returns the fastest detection that the configuration allows, with all groups on their home nodes.
-    pub fn configured(settings: &Settings, group: &GroupSettings) -> Detection {
+    pub fn configured(settings: &ClusterSettings, group: &GroupSettings) -> DetectionTime {
         let mut together = settings.groups.iter().filter(|other| other.home() == group.home());
-        let unprobed = together.any(|other| other.probe != Probing::On).then_some(DetectionLimit::NoArpProbe);
+        let unprobed = together.any(|other| other.probe != ArpProbeMode::On).then_some(DetectionLimit::NoArpProbe);
         let floor = settings.timing.fastdead().floor().unwrap_or_default();
         match DetectionLimit::of(settings, group).or(unprobed) {
-            Some(limit) => Detection::at_deadtime(settings, limit),
-            None => Detection::by_host_probe(settings, floor.max(Protocol::Icmp.least_verdict())),
+            Some(limit) => DetectionTime::at_deadtime(settings, limit),
+            None => DetectionTime::by_host_probe(settings, floor.max(HostProbeProtocol::Icmp.min_detection_time())),
         }
     }
 
-    pub(crate) fn at_deadtime(settings: &Settings, limit: DetectionLimit) -> Detection {
-        Detection { within_ms: ms(settings.timing.deadtime()), limit }
+    pub(crate) fn at_deadtime(settings: &ClusterSettings, limit: DetectionLimit) -> DetectionTime {
+        DetectionTime { within_ms: ms(settings.timing.deadtime()), limit }
     }
 
-    pub(crate) fn by_host_probe(settings: &Settings, within: Duration) -> Detection {
+    pub(crate) fn by_host_probe(settings: &ClusterSettings, within: Duration) -> DetectionTime {
         if within < settings.timing.deadtime() {
-            Detection { within_ms: ms(within), limit: DetectionLimit::HostProbe }
+            DetectionTime { within_ms: ms(within), limit: DetectionLimit::HostProbe }
         } else {
-            Detection::at_deadtime(settings, DetectionLimit::Deadtime)
+            DetectionTime::at_deadtime(settings, DetectionLimit::Deadtime)
         }
     }
 }
 
 impl DetectionLimit {
     /// Returns the limit that the configuration imposes regardless of where the group runs.
-    pub(crate) fn of(settings: &Settings, group: &GroupSettings) -> Option<DetectionLimit> {
+    pub(crate) fn of(settings: &ClusterSettings, group: &GroupSettings) -> Option<DetectionLimit> {
         match settings.timing.fastdead().floor() {
             None => Some(DetectionLimit::FastdeadOff),
-            Some(_) if settings.timing.deadtime() <= Protocol::Icmp.least_verdict() => Some(DetectionLimit::Deadtime),
-            Some(_) if group.once => Some(DetectionLimit::Data),
-            Some(_) => (group.probe != Probing::On).then_some(DetectionLimit::NoArpProbe),
+            Some(_) if settings.timing.deadtime() <= HostProbeProtocol::Icmp.min_detection_time() => {
+                Some(DetectionLimit::Deadtime)
+            }
+            Some(_) if group.has_data => Some(DetectionLimit::Data),
+            Some(_) => (group.probe != ArpProbeMode::On).then_some(DetectionLimit::NoArpProbe),
         }
     }
 }

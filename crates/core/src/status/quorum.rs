@@ -1,30 +1,33 @@
 //! The status of the quorum, as a node and as a witness host sees it.
 
 use crate::names::NodeName;
-use crate::vote::Rule;
+use crate::vote::QuorumRule;
 use serde::{Deserialize, Serialize};
 
 /// The quorum rule in force on this node, and the state of the other two voters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoicesStatus {
-    pub rule: Rule,
-    pub voices: Vec<VoiceStatus>,
+pub struct QuorumStatus {
+    pub rule: QuorumRule,
+    #[serde(rename = "voices")]
+    pub voters: Vec<VoterStatus>,
     /// The remaining time of this node's lease, or `None` if it needs none.
     pub lease_ms: Option<u64>,
     /// This node has lost quorum, and its service addresses are removed until a voter answers.
-    pub stands_back: bool,
+    #[serde(rename = "stands_back")]
+    pub quorum_lost: bool,
     /// This node runs without quorum, because an operator has forced it or both other nodes have shut down.
     pub vouched: bool,
 }
 
 /// The state of another voter: a peer or a witness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VoiceStatus {
+pub struct VoterStatus {
     pub name: String,
     /// The voter is a witness and not a node.
     pub witness: bool,
     /// The age of the voter's newest response.
-    pub word_ms: Option<u64>,
+    #[serde(rename = "word_ms")]
+    pub last_response_ms: Option<u64>,
     /// The node that this voter considers dead.
     pub out: Option<NodeName>,
     /// The problem with this voter that keeps the quorum from working.
@@ -33,10 +36,10 @@ pub struct VoiceStatus {
 
 /// One node as a witness host sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Witnessed {
+pub struct WitnessedNode {
     pub node: NodeName,
     pub last_beat_ms: Option<u64>,
     /// The quorum rule that the node last announced.
-    pub rule: Option<Rule>,
+    pub rule: Option<QuorumRule>,
     pub out: bool,
 }

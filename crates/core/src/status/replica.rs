@@ -2,16 +2,16 @@
 
 use crate::names::NodeName;
 use crate::replication::DetailKind;
-use crate::right::Arbiter;
+use crate::right::GrantArbiter;
 use serde::{Deserialize, Serialize};
 
 /// The state of a group's primary and replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyStatus {
+pub struct ReplicationStatus {
     pub number: u64,
     /// The node that holds the write grant, and so may run standalone.
     pub right: Option<NodeName>,
-    pub arbiter: Arbiter,
+    pub arbiter: GrantArbiter,
     /// The peer is reachable, and agrees on the term of the write grant.
     pub agreed: bool,
     /// The replica is in sync: both nodes have every committed write.

@@ -1,29 +1,29 @@
 //! Exhaustive model check of the quorum rules, with one group, two nodes and discrete time.
 //!
 //! Any message may be lost and any voter may crash at any time. The invariant: no node takes over a group that its peer
-//! still holds, unless both follow `Rule::Pair`. The decisions are the production code (`Rule`, `Ballot`, `Row`).
+//! still holds, unless both follow `QuorumRule::Pair`. The decisions are the production code (`QuorumRule`, `Ballot`, `Row`).
 //! systole-sim covers fast failure detection and stalls.
 
 mod folder;
 mod machine;
 
-use crate::vote::Rule;
+use crate::vote::QuorumRule;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 
 /// The model's parameters, in ticks. The lease counts from sending an acknowledged heartbeat, the timeout from the last
 /// one received.
 #[derive(Debug, Clone, Copy)]
-struct Game {
+struct ModelParameters {
     lease: u8,
-    patience: u8,
-    mistake: Option<Mistake>,
+    timeout: u8,
+    mistake: Option<QuorumBug>,
     /// A node may shut down cleanly, and give up its vote.
     promises: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mistake {
+enum QuorumBug {
     /// From `Pair` to `Majority` in one step.
     NoTransit,
     /// A witness that was restarted calls a node dead at once.
@@ -41,12 +41,12 @@ enum Mistake {
 /// The `lead` of a node that has not heard its peer since its start.
 const UNHEARD: i8 = -2;
 
-const RIGHT: Game = Game { lease: 2, patience: 3, mistake: None, promises: false };
+const CORRECT: ModelParameters = ModelParameters { lease: 2, timeout: 3, mistake: None, promises: false };
 /// Giving up votes at shutdown multiplies the states, so separate tests in the full tier cover it.
-const WITH_PROMISES: Game = Game { promises: true, ..RIGHT };
+const WITH_PROMISES: ModelParameters = ModelParameters { promises: true, ..CORRECT };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Node {
+struct QuorumModelNode {
     holds: bool,
     /// This node's rule number. `lead` is how far ahead the peer's was in its last heartbeat.
     number: u8,
@@ -66,18 +66,28 @@ struct Node {
 
 /// The invariant is violated: both nodes hold the group.
 #[derive(Debug, PartialEq, Eq)]
-struct Doubled;
+struct BothActive;
 
-impl Node {
-    fn pair(game: Game) -> [Node; 2] {
-        let node = Node { lead: 0, by_node: 0, ..Node::started(0, false, game) };
-        [true, false].map(|holds| Node { holds, ..node })
+impl QuorumModelNode {
+    fn pair(game: ModelParameters) -> [QuorumModelNode; 2] {
+        let node = QuorumModelNode { lead: 0, by_node: 0, ..QuorumModelNode::started(0, false, game) };
+        [true, false].map(|holds| QuorumModelNode { holds, ..node })
     }
 
     /// A node that knows only what is on its disk.
-    fn started(number: u8, spares: bool, Game { lease, .. }: Game) -> Node {
+    fn started(number: u8, spares: bool, ModelParameters { lease, .. }: ModelParameters) -> QuorumModelNode {
         let (holds, confirmed, spared) = (false, false, false);
-        Node { holds, number, lead: UNHEARD, confirmed, spares, spared, heard: 0, by_node: lease, by_witness: lease }
+        QuorumModelNode {
+            holds,
+            number,
+            lead: UNHEARD,
+            confirmed,
+            spares,
+            spared,
+            heard: 0,
+            by_node: lease,
+            by_witness: lease,
+        }
     }
 
     /// The rule numbers of this node and its peer, offset by one cycle to avoid underflow.
@@ -86,29 +96,29 @@ impl Node {
         (number, number.checked_add_signed(self.lead.into()).filter(|_| self.lead != UNHEARD))
     }
 
-    fn rule(self) -> Rule {
+    fn rule(self) -> QuorumRule {
         let (number, theirs) = self.numbers();
-        Rule::in_force(number, theirs)
+        QuorumRule::in_force(number, theirs)
     }
 
-    fn older(self, game @ Game { lease, patience, .. }: Game) -> Node {
+    fn older(self, game @ ModelParameters { lease, timeout: patience, .. }: ModelParameters) -> QuorumModelNode {
         let (by_node, by_witness) = ((self.by_node + 1).min(lease), (self.by_witness + 1).min(lease));
-        let node = Node { heard: (self.heard + 1).min(patience), by_node, by_witness, ..self };
-        Node { holds: node.holds && node.is_leased(game), ..node }
+        let node = QuorumModelNode { heard: (self.heard + 1).min(patience), by_node, by_witness, ..self };
+        QuorumModelNode { holds: node.holds && node.is_leased(game), ..node }
     }
 
-    fn is_leased(self, game: Game) -> bool {
+    fn is_leased(self, game: ModelParameters) -> bool {
         let from = self.rule().lease_from(Reverse(self.by_node), Reverse(self.by_witness));
         self.spared || from.is_none_or(|Reverse(age)| age < game.lease)
     }
 
     /// Receives the peer's heartbeat. If both nodes hold the group, the second one yields.
-    fn hear(&mut self, other: Node, second: bool, game: Game) {
+    fn hear(&mut self, other: QuorumModelNode, second: bool, game: ModelParameters) {
         let lead = (other.number + 4 - self.number) % 4;
-        assert!(lead != 2 || game.mistake == Some(Mistake::NoTransit), "two steps apart: {self:?} {other:?}");
+        assert!(lead != 2 || game.mistake == Some(QuorumBug::NoTransit), "two steps apart: {self:?} {other:?}");
         (self.lead, self.heard) = ([0, 1, 0, -1][usize::from(lead)], 0);
         let knows = other.numbers().1.is_some_and(|known| known % 4 == u64::from(self.number));
-        self.confirmed = Rule::of(self.number.into()).is_middle() && (self.confirmed || knows);
+        self.confirmed = QuorumRule::of(self.number.into()).is_transition() && (self.confirmed || knows);
         self.spares &= other.heard != 1;
         if std::mem::take(&mut self.spared) {
             self.by_node = 0;
@@ -120,42 +130,48 @@ impl Node {
     }
 
     /// Steps to the next rule, assuming whichever witness health allows a step.
-    fn step(self, game: Game) -> Option<Node> {
+    fn step(self, game: ModelParameters) -> Option<QuorumModelNode> {
         let (number, theirs) = self.numbers();
-        let may_step = self.confirmed || game.mistake == Some(Mistake::Unconfirmed);
-        let theirs = theirs.filter(|theirs| may_step || !Rule::awaits_confirmation(number, *theirs))?;
-        let next = [true, false].into_iter().find_map(|works| Rule::step(number, (theirs, theirs), works));
+        let may_step = self.confirmed || game.mistake == Some(QuorumBug::Unconfirmed);
+        let theirs = theirs.filter(|theirs| may_step || !QuorumRule::awaits_confirmation(number, *theirs))?;
+        let next = [true, false].into_iter().find_map(|works| QuorumRule::step(number, (theirs, theirs), works));
         let next = (next.filter(|_| self.by_node < game.lease)? % 4) as u8;
         Some(match game.mistake {
-            Some(Mistake::NoTransit) => Node { number: (next + 1) % 4, lead: 0, ..self },
-            _ => Node { number: next, lead: self.lead - 1, confirmed: false, ..self },
+            Some(QuorumBug::NoTransit) => QuorumModelNode { number: (next + 1) % 4, lead: 0, ..self },
+            _ => QuorumModelNode { number: next, lead: self.lead - 1, confirmed: false, ..self },
         })
     }
 
-    fn take(self, other: Node, game: Game) -> Result<Node, Doubled> {
-        if self.spares && self.rule() != Rule::Pair && game.mistake != Some(Mistake::BrokenPromise) {
+    fn take(self, other: QuorumModelNode, game: ModelParameters) -> Result<QuorumModelNode, BothActive> {
+        if self.spares && self.rule() != QuorumRule::Pair && game.mistake != Some(QuorumBug::BrokenPromise) {
             return Ok(self);
         }
-        let excused = self.rule() == Rule::Pair && other.rule() == Rule::Pair;
-        if other.holds && !excused { Err(Doubled) } else { Ok(Node { holds: true, ..self }) }
+        let excused = self.rule() == QuorumRule::Pair && other.rule() == QuorumRule::Pair;
+        if other.holds && !excused { Err(BothActive) } else { Ok(QuorumModelNode { holds: true, ..self }) }
     }
 
     /// The transitions that do not involve the witness. The flag means that the node restarted and kept only its
     /// persisted state.
-    fn alone(nodes: [Node; 2], me: usize, game: Game) -> impl Iterator<Item = ([Node; 2], bool)> {
+    fn alone(
+        nodes: [QuorumModelNode; 2],
+        me: usize,
+        game: ModelParameters,
+    ) -> impl Iterator<Item = ([QuorumModelNode; 2], bool)> {
         let (node, other) = (nodes[me], nodes[1 - me]);
-        let crashed = Node::started(node.number, node.spares, game);
+        let crashed = QuorumModelNode::started(node.number, node.spares, game);
         // The node shuts down cleanly, gives up its vote to the peer, and starts again.
-        let left = [Node { spares: true, ..crashed }, Node { spared: true, heard: 1, ..other }];
-        let both_majority = [node, other].iter().all(|node| node.rule() == Rule::Majority);
+        let left = [QuorumModelNode { spares: true, ..crashed }, QuorumModelNode { spared: true, heard: 1, ..other }];
+        let both_majority = [node, other].iter().all(|node| node.rule() == QuorumRule::Majority);
         let left = (game.promises && both_majority && !node.holds && !other.spares && other.heard == 0)
             .then_some((left, true));
-        let given = [Node { holds: false, ..node }, Node { holds: true, by_node: 0, ..other }];
+        let given = [QuorumModelNode { holds: false, ..node }, QuorumModelNode { holds: true, by_node: 0, ..other }];
         let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
         // The node abandons a rule change that was persisted too late, and crashes before it has restored the previous
         // number.
-        let abandoned = Node { by_node: 0, ..node }.step(game).filter(|next| Rule::of(next.number.into()).is_middle());
-        let abandoned = abandoned.map(|next| ([Node { number: next.number, ..crashed }, other], true));
+        let abandoned = QuorumModelNode { by_node: 0, ..node }
+            .step(game)
+            .filter(|next| QuorumRule::of(next.number.into()).is_transition());
+        let abandoned = abandoned.map(|next| ([QuorumModelNode { number: next.number, ..crashed }, other], true));
         let stepped = node.step(game).map(|node| ([node, other], false));
         let all = [stepped, Some(([crashed, other], true)), abandoned, given, left];
         all.into_iter()
@@ -167,8 +183,8 @@ impl Node {
 /// Returns every reachable state. `steps` appends the successors of a state.
 fn explore<S: Ord + Copy>(
     start: S,
-    steps: impl Fn(S, &mut Vec<S>) -> Result<(), Doubled>,
-) -> Result<BTreeSet<S>, Doubled> {
+    steps: impl Fn(S, &mut Vec<S>) -> Result<(), BothActive>,
+) -> Result<BTreeSet<S>, BothActive> {
     let (mut seen, mut open, mut next) = (BTreeSet::from([start]), VecDeque::from([start]), Vec::new());
     while let Some(state) = open.pop_front() {
         steps(state, &mut next)?;
@@ -180,16 +196,20 @@ fn explore<S: Ord + Copy>(
 }
 
 /// Whether a failover has happened. Tests check this because a rule that never fails over would be trivially safe.
-fn was_taken([_, node]: [Node; 2], game: Game) -> bool {
-    node.holds && node.rule() == Rule::Majority && node.heard == game.patience && node.by_witness == 0
+fn was_taken([_, node]: [QuorumModelNode; 2], game: ModelParameters) -> bool {
+    node.holds && node.rule() == QuorumRule::Majority && node.heard == game.timeout && node.by_witness == 0
 }
 
-fn mistaken(mistakes: &[Mistake]) -> impl Iterator<Item = Game> {
-    let long = Game { lease: RIGHT.patience + 1, ..RIGHT };
-    let common = [Mistake::Unconfirmed, Mistake::BrokenPromise].iter();
+fn mistaken(mistakes: &[QuorumBug]) -> impl Iterator<Item = ModelParameters> {
+    let long = ModelParameters { lease: CORRECT.timeout + 1, ..CORRECT };
+    let common = [QuorumBug::Unconfirmed, QuorumBug::BrokenPromise].iter();
     mistakes
         .iter()
         .chain(common)
-        .map(|mistake| Game { mistake: Some(*mistake), promises: *mistake == Mistake::BrokenPromise, ..RIGHT })
+        .map(|mistake| ModelParameters {
+            mistake: Some(*mistake),
+            promises: *mistake == QuorumBug::BrokenPromise,
+            ..CORRECT
+        })
         .chain([long])
 }

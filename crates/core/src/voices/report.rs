@@ -1,74 +1,76 @@
 //! The quorum for `systole status`: its voters, and the evidence that it works.
 
-use super::Disk;
+use super::RulePersistence;
 use crate::cluster::Cluster;
-use crate::group::safety::Doubt;
+use crate::group::safety::StartBlocker;
 use crate::names::NodeName;
-use crate::peer::{Peer, Presence};
-use crate::readiness::{Check, Health, Safeguard};
-use crate::status::{VoiceStatus, VoicesStatus};
+use crate::peer::{Peer, PeerPresence};
+use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use crate::status::{QuorumStatus, VoterStatus};
 use crate::time::{Moment, ms};
-use crate::vote::{Cause, Rule, Seat, ThirdVoice};
+use crate::vote::{ExclusionCause, NodeIndex, QuorumRule, ThirdVoter};
 
 impl Cluster {
-    pub(crate) fn voices_status(&self) -> Option<VoicesStatus> {
-        let third = self.third_voice()?;
+    pub(crate) fn quorum_status(&self) -> Option<QuorumStatus> {
+        let third = self.third_voter()?;
         let age = |at: Option<Moment>| at.map(|at| ms(self.clock.now.since(at)));
-        let named = |seat: Option<Seat>| self.settings.nodes.iter().find(|node| Some(self.seat(node)) == seat).cloned();
-        let node = |peer: &Peer| VoiceStatus {
+        let named = |seat: Option<NodeIndex>| {
+            self.settings.nodes.iter().find(|node| Some(self.node_index(node)) == seat).cloned()
+        };
+        let node = |peer: &Peer| VoterStatus {
             name: peer.name.to_string(),
             witness: false,
-            word_ms: age(peer.heard.last),
-            out: named(self.word_of(peer).and_then(|word| word.out)),
-            trouble: self.trouble_of(peer, third),
+            last_response_ms: age(peer.heard.last),
+            out: named(self.vote_of(peer).and_then(|word| word.excluded)),
+            trouble: self.peer_quorum_failure(peer, third),
         };
         let witness = match third {
-            ThirdVoice::Node => None,
-            ThirdVoice::Machine(name) => Some((name.to_string(), self.voices.contact.out)),
-            ThirdVoice::Folder { name, .. } => {
-                let barred = self.voices.row.barred.then_some(&self.settings.me);
-                let won = self.partner().filter(|_| self.voices.row.won).map(|peer| &peer.name);
-                Some((name.clone(), barred.or(won).map(|node| self.seat(node))))
+            ThirdVoter::Node => None,
+            ThirdVoter::Daemon(name) => Some((name.to_string(), self.quorum.witness.out)),
+            ThirdVoter::Store { name, .. } => {
+                let barred = self.quorum.store.barred.then_some(&self.settings.me);
+                let won = self.partner().filter(|_| self.quorum.store.won).map(|peer| &peer.name);
+                Some((name.clone(), barred.or(won).map(|node| self.node_index(node))))
             }
         };
-        let witness = witness.map(|(name, out)| VoiceStatus {
+        let witness = witness.map(|(name, out)| VoterStatus {
             name,
             witness: true,
-            word_ms: age(self.voices.contact.answered),
+            last_response_ms: age(self.quorum.witness.answered),
             out: named(out),
-            trouble: self.witness_trouble(),
+            trouble: self.witness_failure(),
         });
         let left =
             |from: Option<Moment>| from.map_or(0, |at| ms((at + self.settings.timing.lease()).since(self.clock.now)));
-        Some(VoicesStatus {
+        Some(QuorumStatus {
             rule: self.rule(),
-            voices: self.peers.values().map(node).chain(witness).collect(),
+            voters: self.peers.values().map(node).chain(witness).collect(),
             lease_ms: self.lease_from().map(left),
-            stands_back: !self.voices.withheld.is_empty(),
-            vouched: self.voices.vouched,
+            quorum_lost: !self.quorum.withheld.is_empty(),
+            vouched: self.quorum.overridden,
         })
     }
 
     /// The evidence that the quorum would decide the next failover. `None` for a cluster without one.
-    pub(crate) fn quorum_check(&self) -> Option<Check> {
-        let third = self.third_voice()?;
+    pub(crate) fn quorum_check(&self) -> Option<SafeguardCheck> {
+        let third = self.third_voter()?;
         let (result, reason) = match (self.quorum_failure(third), self.quorum_doubt()) {
-            (Some(why), _) => (Health::Failed, Some(why)),
-            (None, Some(why)) => (Health::Unknown, Some(why)),
-            (None, None) => (Health::Healthy, self.quorum_caveat()),
+            (Some(why), _) => (SafeguardHealth::Failed, Some(why)),
+            (None, Some(why)) => (SafeguardHealth::Unknown, Some(why)),
+            (None, None) => (SafeguardHealth::Healthy, self.quorum_caveat()),
         };
         let (subject, evidence) = match third {
-            ThirdVoice::Node => ("the quorum of three nodes".to_owned(), self.voices.by_node),
-            witness => (witness.to_string(), self.voices.contact.answered),
+            ThirdVoter::Node => ("the quorum of three nodes".to_owned(), self.quorum.by_node),
+            witness => (witness.to_string(), self.quorum.witness.answered),
         };
         let age_ms = evidence.map(|at| ms(self.clock.now.since(at)));
-        Some(Check { safeguard: Safeguard::Quorum, subject, result, reason, age_ms })
+        Some(SafeguardCheck { safeguard: Safeguard::Quorum, subject, result, reason, age_ms })
     }
 
-    fn quorum_failure(&self, third: &ThirdVoice) -> Option<String> {
-        let of_peer = |peer: &Peer| Some(format!("on node {}, {}", peer.name, self.trouble_of(peer, third)?));
+    fn quorum_failure(&self, third: &ThirdVoter) -> Option<String> {
+        let of_peer = |peer: &Peer| Some(format!("on node {}, {}", peer.name, self.peer_quorum_failure(peer, third)?));
         let no_grant =
-            self.voices.contact.extended.is_some_and(|answer| answer.disk_failed) && self.replicas().next().is_some();
+            self.quorum.witness.extended.is_some_and(|answer| answer.disk_failed) && self.replicas().next().is_some();
         let no_grant = || {
             no_grant.then(|| {
                 "the witness cannot allow a primary to continue without its replica, because its state \
@@ -77,69 +79,71 @@ impl Cluster {
             })
         };
         let unwritten = || self.is_write_overdue().then(|| not_persisted(&self.settings.me));
-        self.witness_trouble().or_else(|| self.peers.values().find_map(of_peer)).or_else(no_grant).or_else(unwritten)
+        self.witness_failure().or_else(|| self.peers.values().find_map(of_peer)).or_else(no_grant).or_else(unwritten)
     }
 
     fn quorum_doubt(&self) -> Option<String> {
-        let of_nodes = self.third_voice() == Some(&ThirdVoice::Node);
+        let of_nodes = self.third_voter() == Some(&ThirdVoter::Node);
         let newcomer = self.peers.values().find(|peer| self.is_newcomer(peer));
-        let lacks_it = |peer: &Peer| peer.is_alive() && self.word_of(peer).is_some_and(|word| !word.reaches);
+        let lacks_it = |peer: &Peer| peer.is_alive() && self.vote_of(peer).is_some_and(|word| !word.reaches);
         let can_challenge = self.partner().is_some_and(Peer::is_alive);
         Some(match self.rule() {
-            _ if self.voices.vouched && !self.voices.spared => {
+            _ if self.quorum.overridden && !self.quorum.spared => {
                 "the quorum was overridden with `takeover --now`".to_owned()
             }
-            _ if !of_nodes && self.voices.contact.answered.is_none() => "it has not answered yet".to_owned(),
+            _ if !of_nodes && self.quorum.witness.answered.is_none() => "it has not answered yet".to_owned(),
             _ if let Some(newcomer) = newcomer => {
                 format!("{} has never joined the cluster, so the other two nodes act as a pair", newcomer.name)
             }
-            Rule::Majority if of_nodes && self.lacks_quorum() => {
+            QuorumRule::Majority if of_nodes && self.lacks_quorum() => {
                 "this node cannot reach either of the other two nodes".to_owned()
             }
             _ if let Some(node) = self.node_behind() => not_persisted(node),
-            Rule::Pair if of_nodes => {
+            QuorumRule::Pair if of_nodes => {
                 "failover is not possible until all three nodes have been in contact once".to_owned()
             }
-            Rule::Pair if let Some(peer) = self.partner().filter(|peer| self.reaches_witness() && lacks_it(peer)) => {
+            QuorumRule::Pair
+                if let Some(peer) = self.partner().filter(|peer| self.reaches_witness() && lacks_it(peer)) =>
+            {
                 format!(
                     "this node can use the witness, but {0} cannot yet; if this persists, run on {0}: systole \
                      witness test",
                     peer.name
                 )
             }
-            Rule::Pair => {
+            QuorumRule::Pair => {
                 "quorum is not active yet: both nodes must first reach the witness for one full deadtime".to_owned()
             }
-            Rule::Rising | Rule::Falling => {
+            QuorumRule::Rising | QuorumRule::Falling => {
                 "the nodes are switching quorum on or off; failover is not possible until they finish".to_owned()
             }
-            Rule::Majority if self.is_about_to_step() => {
+            QuorumRule::Majority if self.is_about_to_step() => {
                 "the nodes are switching quorum off, because one of them lost the witness".to_owned()
             }
-            Rule::Majority if self.voices.row.rolled_back.is_some() => {
+            QuorumRule::Majority if self.quorum.store.rolled_back.is_some() => {
                 "the witness store has lost writes and is being repaired".to_owned()
             }
-            Rule::Majority if can_challenge && !self.is_store_verified() => {
+            QuorumRule::Majority if can_challenge && !self.is_store_verified() => {
                 "the nodes have not yet verified that they use the same store".to_owned()
             }
-            Rule::Majority => return None,
+            QuorumRule::Majority => return None,
         })
     }
 
     /// Has either node of a pair begun to leave the rule in force? Both finish that step, even if the witness is back by then.
     fn is_about_to_step(&self) -> bool {
-        let word = self.partner().filter(|peer| peer.is_alive()).and_then(|peer| self.word_of(peer));
+        let word = self.partner().filter(|peer| peer.is_alive()).and_then(|peer| self.vote_of(peer));
         word.is_some_and(|word| {
-            self.voices.disk != Disk::Written || word.number != self.voices.agreed.number || !word.reaches
+            self.quorum.disk != RulePersistence::Written || word.number != self.quorum.agreed.number || !word.reaches
         })
     }
 
     /// The node that has yet to persist its next rule number, while this node is in transition and follows its peer's
     /// rule.
     fn node_behind(&self) -> Option<&NodeName> {
-        let number = self.voices.agreed.number;
-        let peer = self.partner().filter(|peer| peer.is_alive() && Rule::of(number) != self.rule())?;
-        Some(if self.voices.peer_number < Some(number) { &peer.name } else { &self.settings.me })
+        let number = self.quorum.agreed.number;
+        let peer = self.partner().filter(|peer| peer.is_alive() && QuorumRule::of(number) != self.rule())?;
+        Some(if self.quorum.peer_number < Some(number) { &peer.name } else { &self.settings.me })
     }
 
     /// A caveat about a working quorum: it has no vote to spare, or cannot be fully verified.
@@ -148,8 +152,9 @@ impl Cluster {
             let absent = self.peers.values().find(|peer| !peer.is_alive() && self.who_still_hears(peer).is_none())?;
             return Some(format!("without {} the failure of either remaining node stops all groups", absent.name));
         }
-        let peer =
-            self.partner().filter(|peer| peer.is_alive() && self.has_folder() && !self.is_extended_peer(peer))?;
+        let peer = self
+            .partner()
+            .filter(|peer| peer.is_alive() && self.has_witness_store() && !self.is_extended_peer(peer))?;
         Some(format!(
             "cannot verify that both nodes use the same witness store, because {} runs an earlier version",
             peer.name
@@ -158,47 +163,48 @@ impl Cluster {
 
     /// The name of the witness or node that is still in contact with a peer that this node has lost.
     pub(crate) fn who_still_hears(&self, peer: &Peer) -> Option<String> {
-        if !matches!(peer.presence, Presence::Dead(_)) {
+        if !matches!(peer.presence, PeerPresence::Dead(_)) {
             return None;
         }
-        let third = self.third_voice()?;
-        let (contact, moved) = (&self.voices.contact, self.voices.row.moved);
+        let third = self.third_voter()?;
+        let (contact, moved) = (&self.quorum.witness, self.quorum.store.moved);
         let is_seen = match third {
-            ThirdVoice::Node => {
+            ThirdVoter::Node => {
                 let hears =
-                    |other: &&Peer| other.is_alive() && self.word_of(other).is_some() && !self.misses_too(other, peer);
+                    |other: &&Peer| other.is_alive() && self.vote_of(other).is_some() && !self.misses_too(other, peer);
                 return self.peers.values().find(hears).map(|other| other.name.to_string());
             }
             // In a store that was emptied or restored, changed entries do not show that the peer is alive.
-            _ if !self.is_agreed_folder() || self.voices.row.rolled_back.is_some() => return None,
-            _ if self.is_witness_lost() || self.is_seconded(peer) => false,
-            ThirdVoice::Machine(_) => contact.extended.is_some_and(|answer| answer.missed),
+            _ if !self.is_agreed_store() || self.quorum.store.rolled_back.is_some() => return None,
+            _ if self.is_witness_lost() || self.is_excluded_by_vote(peer) => false,
+            ThirdVoter::Daemon(_) => contact.extended.is_some_and(|answer| answer.missed),
             // A new entry that this node did not create shows that the peer is alive.
-            ThirdVoice::Folder { .. } => {
+            ThirdVoter::Store { .. } => {
                 let since_partition =
                     Some(moved) > peer.heard.last.max(contact.steady_since) && peer.heard.last.is_some();
                 since_partition && self.clock.now.since(moved) < self.deadtime()
             }
         };
         // A missing vote says something only if this node has asked for one.
-        let has_asked = self.motion().is_some_and(|motion| motion.cause != Cause::Taken);
-        (is_seen || has_asked && matches!(self.vote_on(peer), Err(Doubt::HeardBy { .. }))).then(|| third.to_string())
+        let has_asked = self.exclusion_request().is_some_and(|motion| motion.cause != ExclusionCause::Taken);
+        (is_seen || has_asked && matches!(self.vote_on(peer), Err(StartBlocker::HeardBy { .. })))
+            .then(|| third.to_string())
     }
 
-    fn witness_trouble(&self) -> Option<String> {
+    fn witness_failure(&self) -> Option<String> {
         let other = || "the witness directory has been emptied or replaced, or is not mounted".to_owned();
         let unheard = |peer: &Peer| {
             format!("the witness receives no heartbeats from {}: check that both nodes use the same witness", peer.name)
         };
-        let trouble = self.voices.contact.trouble.clone().or_else(|| (!self.is_agreed_folder()).then(other));
+        let trouble = self.quorum.witness.trouble.clone().or_else(|| (!self.is_agreed_store()).then(other));
         let trouble =
-            trouble.or_else(|| self.voices.challenges.failure()).or_else(|| self.unheard_by_witness().map(unheard));
+            trouble.or_else(|| self.quorum.challenges.failure()).or_else(|| self.unheard_by_witness().map(unheard));
         trouble.or_else(|| self.is_witness_lost().then(|| "it does not answer".to_owned()))
     }
 
     /// Explains why a live peer prevents the quorum from working.
-    fn trouble_of(&self, peer: &Peer, third: &ThirdVoice) -> Option<String> {
-        if self.knows_no_rule(peer) {
+    fn peer_quorum_failure(&self, peer: &Peer, third: &ThirdVoter) -> Option<String> {
+        if self.ignores_quorum(peer) {
             return Some(
                 "ha.cf has different witness, node or timing settings, or Systole is an earlier version".to_owned(),
             );
@@ -206,13 +212,14 @@ impl Cluster {
         if !peer.is_alive() {
             return None;
         }
-        let word = self.word_of(peer)?;
-        if word.folder.zip(self.voices.row.newest).is_some_and(|(theirs, ours)| theirs.mark != ours.mark) {
+        let word = self.vote_of(peer)?;
+        if word.store.zip(self.quorum.store.newest).is_some_and(|(theirs, ours)| theirs.identity != ours.identity) {
             return Some(format!("{third} points to a different directory than on this node"));
         }
         // Give the peer as long as this node needed to trust the witness, plus the time to announce it.
-        let since = self.voices.contact.steady_since.max(peer.alive_since())?;
-        let overdue = self.reaches_witness() && self.clock.now.since(since) > self.deadtime() * 2 + self.patience();
+        let since = self.quorum.witness.steady_since.max(peer.alive_since())?;
+        let overdue =
+            self.reaches_witness() && self.clock.now.since(since) > self.deadtime() * 2 + self.max_heartbeat_gap();
         (overdue && !word.reaches)
             .then(|| format!("{third} is unreachable, or the node's state directory is not writable"))
     }

@@ -2,36 +2,36 @@
 //!
 //! See ballot.rs for how it votes.
 
-use super::ballot::{Ballot, Voter};
-use crate::beat::{BEAT_WITH_COPIES, BEAT_WITH_VOTE, Beat, Hears};
+use super::ballot::{Ballot, VoterView};
+use crate::beat::{BEAT_WITH_REPLICAS, BEAT_WITH_VOTE, Beat, PeerAck};
 use crate::copies::standing::grant;
-use crate::message::{Body, Message, NodeState};
+use crate::message::{Message, MessageBody, NodeState};
 use crate::names::{Generation, NodeName, Sequence};
-use crate::right::{Asking, Book, CopyWord, Line};
-use crate::status::Witnessed;
+use crate::right::{GrantAnnouncement, GrantRequest, GrantTerm, WitnessGrants};
+use crate::status::WitnessedNode;
 use crate::time::{Moment, ms};
-use crate::vote::{Newest, Rule, Seat, Vote};
+use crate::vote::{NodeIndex, QuorumRule, StoreHead, Vote};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The witness of one pair. It needs only the node names, because their heartbeats carry the timing.
 #[derive(Debug, Clone)]
-pub struct Witness {
+pub struct WitnessVoter {
     me: NodeName,
     generation: Generation,
     said: Sequence,
     started: Moment,
-    nodes: [Watched; 2],
+    nodes: [WitnessMember; 2],
     ballot: Ballot,
     /// The persisted write grants. `None` until a node announces a replica.
-    pub book: Option<Book>,
+    pub grants: Option<WitnessGrants>,
     /// Whether persisting the write grants has failed.
     pub disk_failed: bool,
 }
 
 #[derive(Debug, Clone)]
-struct Watched {
+struct WitnessMember {
     name: NodeName,
     /// The number, arrival time and vote of the node's latest heartbeat.
     newest: Option<((Generation, Sequence), Moment, Vote)>,
@@ -39,111 +39,124 @@ struct Watched {
     restarts: Duration,
 }
 
-impl Witness {
+impl WitnessVoter {
     /// Creates a witness that has received no heartbeat and excludes neither node.
-    pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> Witness {
+    pub fn new(me: NodeName, mut nodes: [NodeName; 2], generation: Generation, now: Moment) -> WitnessVoter {
         nodes.sort();
-        let nodes = nodes.map(|name| Watched { name, newest: None, restarts: Duration::ZERO });
+        let nodes = nodes.map(|name| WitnessMember { name, newest: None, restarts: Duration::ZERO });
         let ballot = Ballot::default();
-        Witness { me, generation, said: Sequence(0), started: now, nodes, ballot, book: None, disk_failed: false }
+        WitnessVoter {
+            me,
+            generation,
+            said: Sequence(0),
+            started: now,
+            nodes,
+            ballot,
+            grants: None,
+            disk_failed: false,
+        }
     }
 
     /// The updated write grants, if this message changes them. The caller persists them and then sets
-    /// [`Witness::book`]; only then do replies include them. `drawn` supplies a random identity on first use.
-    pub fn next_book(&self, message: &Message, drawn: impl FnOnce() -> u32) -> Option<Book> {
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
-        let seat = Seat(self.nodes.iter().position(|node| node.name == message.from)? as u8);
-        let Some(book) = &self.book else {
-            return (!beat.copies.is_empty()).then(|| Book { mark: drawn(), lines: BTreeMap::new() });
+    /// [`WitnessVoter::grants`]; only then do replies include them. `drawn` supplies a random identity on first use.
+    pub fn next_grants(&self, message: &Message, drawn: impl FnOnce() -> u32) -> Option<WitnessGrants> {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
+        let seat = NodeIndex(self.nodes.iter().position(|node| node.name == message.from)? as u8);
+        let Some(book) = &self.grants else {
+            return (!beat.copies.is_empty()).then(|| WitnessGrants { identity: drawn(), terms: BTreeMap::new() });
         };
-        let granted = |word: &CopyWord| {
-            let kept = book.lines.get(&word.copy).copied().unwrap_or(Line::UNKNOWN);
-            Some((word.copy, grant(book.mark, kept, seat, *word)?))
+        let granted = |word: &GrantAnnouncement| {
+            let kept = book.terms.get(&word.replica).copied().unwrap_or(GrantTerm::UNKNOWN);
+            Some((word.replica, grant(book.identity, kept, seat, *word)?))
         };
         let mut granted =
-            beat.copies.iter().filter(|word| word.line.number < Line::NUMBER_MAX).filter_map(granted).peekable();
+            beat.copies.iter().filter(|word| word.term.number < GrantTerm::NUMBER_MAX).filter_map(granted).peekable();
         granted.peek()?;
-        Some(Book { mark: book.mark, lines: book.lines.clone().into_iter().chain(granted).collect() })
+        Some(WitnessGrants { identity: book.identity, terms: book.terms.clone().into_iter().chain(granted).collect() })
     }
 
     /// Returns the reply to an authenticated heartbeat with a vote. A duplicate or replay changes nothing but is still
     /// answered, so that a node that lost its state learns which generation it must exceed.
-    pub fn hear(&mut self, now: Moment, message: &Message) -> Option<Message> {
-        let Body::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else { return None };
+    pub fn receive(&mut self, now: Moment, message: &Message) -> Option<Message> {
+        let MessageBody::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else {
+            return None;
+        };
         let (number, word) = (message.generation.zip(message.sequence)?, beat.vote?);
         let place = self.nodes.iter().position(|node| node.name == message.from)?;
         let deadtime = Duration::from_millis(*deadtime_ms);
         if self.nodes[place].newest.is_none_or(|(newest, ..)| newest < number) {
             self.nodes[place].newest = Some((number, now, word));
             self.nodes[place].restarts = Duration::from_millis(beat.back_within_ms.unwrap_or(0).into());
-            self.ballot.weigh(self.voter(place, deadtime, now), self.voter(1 - place, deadtime, now));
+            self.ballot.update(self.voter(place, deadtime, now), self.voter(1 - place, deadtime, now));
         }
         let ((generation, sequence), ..) = self.nodes[place].newest?;
-        let hears = vec![Hears { node: message.from.clone(), generation, sequence }];
+        let hears = vec![PeerAck { node: message.from.clone(), generation, sequence }];
         self.said = Sequence(self.said.0.saturating_add(1));
-        let folder = self.book.as_ref().map(|book| Newest { mark: book.mark, number: 0 });
-        let told = |word: &CopyWord| {
-            let line = *self.book.as_ref()?.lines.get(&word.copy).filter(|_| word.asks == Asking::Arbiter)?;
-            Some(CopyWord { copy: word.copy, line, asks: Asking::Nobody, complete: false })
+        let folder = self.grants.as_ref().map(|book| StoreHead { identity: book.identity, number: 0 });
+        let told = |word: &GrantAnnouncement| {
+            let line =
+                *self.grants.as_ref()?.terms.get(&word.replica).filter(|_| word.asks == GrantRequest::Arbiter)?;
+            Some(GrantAnnouncement { replica: word.replica, term: line, asks: GrantRequest::Nobody, in_sync: false })
         };
-        let vote = Some(Vote { out: self.ballot.out, folder, ..self.view_of_peer(place, deadtime, now) });
-        let answer = Beat { hears, vote, copies: beat.copies.iter().filter_map(told).collect(), ..Beat::default() };
-        Some(say(&self.me, (self.generation, self.said), None, answer))
+        let vote = Some(Vote { excluded: self.ballot.out, store: folder, ..self.view_of_peer(place, deadtime, now) });
+        let answer =
+            Beat { acks: hears, vote, copies: beat.copies.iter().filter_map(told).collect(), ..Beat::default() };
+        Some(heartbeat_message(&self.me, (self.generation, self.said), None, answer))
     }
 
     /// Builds the part of a reply that says whether the witness sees the node's peer, and whether that peer has lost
     /// the node.
     fn view_of_peer(&self, place: usize, deadtime: Duration, now: Moment) -> Vote {
         let peer = self.voter(1 - place, deadtime, now);
-        let is_heard = peer.silence < peer.patience;
+        let is_heard = peer.silence < peer.timeout;
         Vote {
             extended: true,
             disk_failed: self.disk_failed,
             misses: if is_heard { 0 } else { peer.seat.bit() },
-            missed: is_heard && peer.word.is_some_and(|word| word.misses(Seat(place as u8))),
+            missed: is_heard && peer.vote.is_some_and(|word| word.misses(NodeIndex(place as u8))),
             ..Vote::default()
         }
     }
 
-    fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> Voter {
-        let Watched { newest, restarts, .. } = self.nodes[place];
+    fn voter(&self, place: usize, deadtime: Duration, now: Moment) -> VoterView {
+        let WitnessMember { newest, restarts, .. } = self.nodes[place];
         let silence = now.since(newest.map_or(self.started, |(_, at, _)| at));
-        Voter {
-            seat: Seat(place as u8),
+        VoterView {
+            seat: NodeIndex(place as u8),
             silence,
-            patience: deadtime.max(restarts),
-            word: newest.map(|(.., word)| word),
+            timeout: deadtime.max(restarts),
+            vote: newest.map(|(.., word)| word),
         }
     }
 
     /// Builds a heartbeat for testing the connection to the witness. It is older than any real one, and cannot lift an
     /// exclusion.
-    pub fn trial(node: &NodeName, deadtime: Duration) -> Message {
+    pub fn test_heartbeat(node: &NodeName, deadtime: Duration) -> Message {
         let vote = Some(Vote { misses: u8::MAX, ..Vote::default() });
-        say(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Beat { vote, ..Beat::default() })
+        heartbeat_message(node, (Generation(1), Sequence(1)), Some(ms(deadtime)), Beat { vote, ..Beat::default() })
     }
 
     /// The node that the witness excludes from the quorum.
-    pub fn out(&self) -> Option<&NodeName> {
+    pub fn excluded(&self) -> Option<&NodeName> {
         self.nodes.get(usize::from(self.ballot.out?.0)).map(|node| &node.name)
     }
 
     /// The status of each node as the witness sees it.
-    pub fn status(&self, now: Moment) -> Vec<Witnessed> {
-        let of = |(node, seat): (&Watched, u8)| Witnessed {
+    pub fn status(&self, now: Moment) -> Vec<WitnessedNode> {
+        let of = |(node, seat): (&WitnessMember, u8)| WitnessedNode {
             node: node.name.clone(),
             last_beat_ms: node.newest.map(|(_, at, _)| ms(now.since(at))),
-            rule: node.newest.map(|(.., word)| Rule::of(word.number)),
-            out: self.ballot.out == Some(Seat(seat)),
+            rule: node.newest.map(|(.., word)| QuorumRule::of(word.number)),
+            out: self.ballot.out == Some(NodeIndex(seat)),
         };
         self.nodes.iter().zip(0..).map(of).collect()
     }
 }
 
-fn say(from: &NodeName, number: (Generation, Sequence), deadtime_ms: Option<u64>, beat: Beat) -> Message {
-    let version = if beat.copies.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_COPIES };
+fn heartbeat_message(from: &NodeName, number: (Generation, Sequence), deadtime_ms: Option<u64>, beat: Beat) -> Message {
+    let version = if beat.copies.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_REPLICAS };
     let beat = Some(Arc::new(Beat { version, ..beat }));
-    let body = Body::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
+    let body = MessageBody::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
     let (generation, sequence) = (Some(number.0), Some(number.1));
     Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }

@@ -3,16 +3,16 @@
 #![forbid(unsafe_code)]
 
 use anyhow::Result;
-use systole_lab::{Lab, Machine, NullModem, Stop};
+use systole_lab::{Lab, MachineSpec, NullModem, StopSignal};
 
 fn main() -> Result<()> {
-    let stop = Stop::on_signals()?;
+    let stop = StopSignal::on_signals()?;
     let lab = Lab::new(&stop)?;
     let cable = NullModem::new()?;
     let client = lab.client("192.168.1.100/24")?;
     let mut nodes = Vec::new();
     for (number, end) in (1..).zip(cable.ends()) {
-        let machine = Machine {
+        let machine = MachineSpec {
             name: format!("node{number}"),
             address: format!("192.168.1.{number}/24"),
             program: None,

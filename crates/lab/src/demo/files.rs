@@ -1,8 +1,8 @@
 //! The demo step that checks the tutorial's faulty configuration and repairs it with `systole check --fix`.
 
-use super::report::Report;
-use crate::Pair;
-use crate::process::Finished;
+use super::report::DemoReport;
+use crate::LabPair;
+use crate::process::LabOutput;
 use anyhow::{Context, Result, bail};
 
 const FILES: [(&str, &str); 3] = [
@@ -12,9 +12,9 @@ const FILES: [(&str, &str); 3] = [
 ];
 
 /// Shows the errors in the original files, fixes them, and verifies the result on both nodes.
-pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn step(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     write_as_printed(pair)?;
-    report.say("  systole check, on the example configuration with its mistakes:");
+    report.print("  systole check, on the example configuration with its mistakes:");
     let check = pair.alpha.node.run(&["systole", "check"])?;
     let words = format!("{}{}", check.out, check.err);
     report.quote(&words);
@@ -22,7 +22,7 @@ pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
     for fault in ["demarrer", "serveur-miatre", "IPaddr2 ::", "MailTo ::root", "authkeys", "crc"] {
         report.checked(&format!("problem reported: {fault}"), words.contains(fault));
     }
-    report.say("  systole check --fix:");
+    report.print("  systole check --fix:");
     let fix = correct(pair)?;
     report.quote(&format!("{}{}", fix.out, fix.err));
     for node in [&pair.alpha.node, &pair.beta.node] {
@@ -40,17 +40,17 @@ pub fn step(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Installs the corrected configuration without reporting anything.
-pub fn prepare(pair: &Pair) -> Result<()> {
+pub fn prepare(pair: &LabPair) -> Result<()> {
     write_as_printed(pair)?;
     correct(pair).map(drop)
 }
 
-fn write_as_printed(pair: &Pair) -> Result<()> {
+fn write_as_printed(pair: &LabPair) -> Result<()> {
     FILES.iter().try_for_each(|(name, text)| pair.alpha.node.write(name, text, 0o644))
 }
 
 /// Fixes the files on the home node and copies them to the standby.
-fn correct(pair: &Pair) -> Result<Finished> {
+fn correct(pair: &LabPair) -> Result<LabOutput> {
     let (home, standby) = (&pair.alpha.node, &pair.beta.node);
     let fix = home.run(&["systole", "check", "--fix"])?;
     std::fs::create_dir_all(standby.disk("/etc/ha.d"))?;

@@ -1,45 +1,46 @@
 //! Helpers shared by the demo steps, mostly waits that show their progress. Alpha is the home node, and beta the
 //! standby.
 
-use super::report::Report;
-use super::{DEADTIME, PATIENCE};
+use super::report::DemoReport;
+use super::{DEADTIME, WAIT_TIMEOUT};
 use crate::prober::PERIOD;
-use crate::{ADDRESS, Member, Pair, Seen, Status, Stop, Wiring, last_lines};
+use crate::{ADDRESS, DaemonNode, LabPair, LabProcessInfo, PairOptions, StatusJson, StopSignal, last_lines};
 use anyhow::{Context, Result};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-impl Pair {
-    pub(super) fn of_tutorial(stop: &Stop, program: &Path) -> Result<Pair> {
-        let wiring = Wiring { names: ["nico.test.local", "dracofeu"], program: Some(program), ..Wiring::default() };
-        let mut pair = Pair::new(stop, &wiring, |node| Ok(Member::new(node)))?;
+impl LabPair {
+    pub(super) fn of_tutorial(stop: &StopSignal, program: &Path) -> Result<LabPair> {
+        let wiring =
+            PairOptions { names: ["nico.test.local", "dracofeu"], program: Some(program), ..PairOptions::default() };
+        let mut pair = LabPair::new(stop, &wiring, |node| Ok(DaemonNode::new(node)))?;
         pair.browse(PERIOD)?;
         Ok(pair)
     }
 
     /// Waits for the first successful response from `who` after `from`.
-    pub(super) fn page_of(&self, report: &Report, who: &str, from: Instant) -> Result<Instant> {
+    pub(super) fn page_of(&self, report: &DemoReport, who: &str, from: Instant) -> Result<Instant> {
         let what = format!("a response from {who}");
-        report.wait(self.stop(), &what, PATIENCE, || Ok(self.prober.look(|seen| seen.first(from, who))))
+        report.wait(self.stop(), &what, WAIT_TIMEOUT, || Ok(self.prober.look(|seen| seen.first(from, who))))
     }
 
     /// Waits until `count` requests in a row were answered by `who`.
-    pub(super) fn steady(&self, report: &Report, who: &str, count: usize) -> Result<()> {
+    pub(super) fn steady(&self, report: &DemoReport, who: &str, count: usize) -> Result<()> {
         let from = Instant::now();
         let what = format!("{count} consecutive responses from {who}");
-        report.wait(self.stop(), &what, PATIENCE, || {
+        report.wait(self.stop(), &what, WAIT_TIMEOUT, || {
             Ok(self.prober.look(|seen| seen.steady(from, who, count)).then_some(()))
         })
     }
 
     /// Waits until only the home node serves, which is the starting state of every step.
-    pub(super) fn home(&self, report: &Report) -> Result<()> {
+    pub(super) fn home(&self, report: &DemoReport) -> Result<()> {
         self.steady(report, self.alpha.node.name(), 100)?;
         self.only_holder(report, self.alpha.node.name())
     }
 
     /// Waits until `who` holds the address, and nobody else.
-    pub(super) fn only_holder(&self, report: &Report, who: &str) -> Result<()> {
+    pub(super) fn only_holder(&self, report: &DemoReport, who: &str) -> Result<()> {
         let what = format!("the service address to be on {who} only");
         report.wait(self.stop(), &what, DEADTIME, || Ok((self.holders.now()? == [who]).then_some(())))
     }
@@ -63,10 +64,10 @@ impl Pair {
     }
 
     /// Prints the end of both daemon logs after a failed step. Forty lines cover a failover and a failback.
-    pub(super) fn explain(&self, report: &mut Report) {
+    pub(super) fn explain(&self, report: &mut DemoReport) {
         for member in self.both().into_iter().filter(|member| member.daemon.is_some()) {
-            report.say(&format!("  End of the daemon's log on {}:", member.node.name()));
-            report.quote(&last_lines(&member.said(), 40));
+            report.print(&format!("  End of the daemon's log on {}:", member.node.name()));
+            report.quote(&last_lines(&member.daemon_log(), 40));
         }
     }
 
@@ -95,18 +96,18 @@ impl Pair {
     }
 }
 
-impl Member {
+impl DaemonNode {
     /// Starts the daemon in the foreground, with recording enabled.
     pub(super) fn start(&mut self) -> Result<()> {
         self.launch(&["systole", "daemon", "--log", "human", "--record"])
     }
 
     pub(super) fn runs_apache(&self) -> Result<bool> {
-        Ok(!self.node.pids(Seen::is_apache)?.is_empty())
+        Ok(!self.node.pids(LabProcessInfo::is_apache)?.is_empty())
     }
 
     /// Returns the age of the latest heartbeat from `other`, if the daemon responds and has received one.
     pub(super) fn last_beat(&self, other: &str) -> Result<Option<Duration>> {
-        Ok(Status::of(&self.node)?.node(other).last_beat_ms.map(Duration::from_millis))
+        Ok(StatusJson::of(&self.node)?.node(other).last_beat_ms.map(Duration::from_millis))
     }
 }

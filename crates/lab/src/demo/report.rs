@@ -1,14 +1,14 @@
 //! The demo's output: step titles, progress, results and the final table.
 
-use super::script::Script;
-use crate::stop::Stop;
+use super::script::OrderedOutput;
+use crate::stop::StopSignal;
 use anyhow::{Context, Result};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The result of one measurement or check.
 #[derive(Debug, Clone)]
-struct Row {
+struct DemoResult {
     step: usize,
     what: String,
     outage: Option<Duration>,
@@ -19,39 +19,39 @@ struct Row {
 
 /// Prints results as they arrive, and collects them for the final table.
 #[derive(Debug)]
-pub struct Report {
-    rows: Vec<Row>,
+pub struct DemoReport {
+    rows: Vec<DemoResult>,
     step: usize,
     title: &'static str,
     /// Whether messages and results are printed. Progress lines are always printed.
     heard: bool,
-    script: Arc<Script>,
+    script: Arc<OrderedOutput>,
 }
 
-impl Report {
+impl DemoReport {
     /// Creates a report on standard output. Triggers `stop` if that is closed.
-    pub fn new(stop: &Stop) -> Report {
-        Report { rows: Vec::new(), step: 0, title: "", heard: true, script: Arc::new(Script::new(stop)) }
+    pub fn new(stop: &StopSignal) -> DemoReport {
+        DemoReport { rows: Vec::new(), step: 0, title: "", heard: true, script: Arc::new(OrderedOutput::new(stop)) }
     }
 
     /// Creates a report for steps that run in parallel. Its output appears in step order.
-    pub fn beside(&self) -> Report {
-        Report { rows: Vec::new(), script: Arc::clone(&self.script), ..*self }
+    pub fn parallel(&self) -> DemoReport {
+        DemoReport { rows: Vec::new(), script: Arc::clone(&self.script), ..*self }
     }
 
     /// A silent report, for preparations that another step reports.
-    pub fn unheard(&self) -> Report {
-        Report { heard: false, ..self.beside() }
+    pub fn silent(&self) -> DemoReport {
+        DemoReport { heard: false, ..self.parallel() }
     }
 
     /// Merges the results of another report.
-    pub fn add(&mut self, other: Report) {
+    pub fn add(&mut self, other: DemoReport) {
         self.rows.extend(other.rows);
         self.rows.sort_by_key(|row| row.step);
     }
 
     /// Prints one line.
-    pub fn say(&self, line: &str) {
+    pub fn print(&self, line: &str) {
         if self.heard {
             self.script.say(self.step, line);
         }
@@ -60,15 +60,15 @@ impl Report {
     /// Prints a program's output as an indented quotation.
     pub fn quote(&self, text: &str) {
         for line in text.lines() {
-            self.say(&format!("    | {line}"));
+            self.print(&format!("    | {line}"));
         }
     }
 
     /// Starts a step and prints its title.
     pub fn begin(&mut self, step: usize, title: &'static str) {
         (self.step, self.title) = (step, title);
-        self.say("");
-        self.say(&format!("Step {step}: {title}"));
+        self.print("");
+        self.print(&format!("Step {step}: {title}"));
     }
 
     /// Marks the output of a step as complete.
@@ -82,7 +82,7 @@ impl Report {
     /// The wait is interrupted, `condition` fails, or `limit` expires.
     pub fn wait<T>(
         &self,
-        stop: &Stop,
+        stop: &StopSignal,
         what: &str,
         limit: Duration,
         mut condition: impl FnMut() -> Result<Option<T>>,
@@ -91,7 +91,7 @@ impl Report {
         let mut told = begin;
         let found = stop.until(limit, || {
             let found = condition()?;
-            if found.is_none() && told.elapsed() > self.script.rhythm() {
+            if found.is_none() && told.elapsed() > self.script.progress_interval() {
                 told = Instant::now();
                 let (since, most) = (begin.elapsed().as_secs_f64(), limit.as_secs());
                 self.script.progress(self.step, &format!("  ... waiting for {what}: {since:.1} s (at most {most} s)"));
@@ -115,7 +115,7 @@ impl Report {
 
     /// Records that the step aborted with an error.
     pub fn broken(&mut self, error: &anyhow::Error) {
-        self.say(&format!("  {error:#}"));
+        self.print(&format!("  {error:#}"));
         let title = self.title.to_owned();
         self.row(&title, None, None, "must complete".to_owned(), false);
     }
@@ -123,14 +123,14 @@ impl Report {
     fn row(&mut self, what: &str, outage: Option<Duration>, two: Option<Duration>, bound: String, passed: bool) {
         let verdict = verdict(passed);
         match (outage, two) {
-            (Some(outage), Some(two)) => self.say(&format!(
+            (Some(outage), Some(two)) => self.print(&format!(
                 "  {verdict}  {what}: outage {}, split brain {} (limits: {bound})",
                 seconds(outage),
                 seconds(two)
             )),
-            _ => self.say(&format!("  {verdict}  {what}")),
+            _ => self.print(&format!("  {verdict}  {what}")),
         }
-        self.rows.push(Row { step: self.step, what: what.to_owned(), outage, two, bound, passed });
+        self.rows.push(DemoResult { step: self.step, what: what.to_owned(), outage, two, bound, passed });
     }
 
     /// Returns whether any check of the step failed.
@@ -157,19 +157,19 @@ impl Report {
             .collect();
         let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|c| c.chars().count()).max();
         let widths: Vec<usize> = (0..6).map(|column| width(column).unwrap_or(0)).collect();
-        self.say("");
+        self.print("");
         for (number, row) in rows.iter().enumerate() {
             let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
-            self.say(cells.join("  ").trim_end());
+            self.print(cells.join("  ").trim_end());
             if number == 0 {
-                self.say(&widths.iter().map(|width| "-".repeat(*width)).collect::<Vec<_>>().join("  "));
+                self.print(&widths.iter().map(|width| "-".repeat(*width)).collect::<Vec<_>>().join("  "));
             }
         }
         let failed = self.rows.iter().filter(|row| !row.passed).count();
-        self.say("");
+        self.print("");
         match failed {
-            0 => self.say(&format!("All {} checks passed.", self.rows.len())),
-            _ => self.say(&format!("{failed} of {} checks FAILED.", self.rows.len())),
+            0 => self.print(&format!("All {} checks passed.", self.rows.len())),
+            _ => self.print(&format!("{failed} of {} checks FAILED.", self.rows.len())),
         }
     }
 }

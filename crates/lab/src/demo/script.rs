@@ -1,6 +1,6 @@
 //! Prints the output of parallel steps in step order. The current step prints immediately; later steps are buffered.
 
-use crate::stop::Stop;
+use crate::stop::StopSignal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{IsTerminal, Write};
 use std::sync::{Mutex, PoisonError};
@@ -14,14 +14,14 @@ pub const AFTER: usize = usize::MAX;
 
 /// The output shared by all steps.
 #[derive(Debug)]
-pub struct Script {
-    told: Mutex<Told>,
+pub struct OrderedOutput {
+    told: Mutex<OutputState>,
     terminal: bool,
-    stop: Stop,
+    stop: StopSignal,
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct OutputState {
     /// The current step. Its output, and that of earlier steps, is printed immediately.
     now: usize,
     kept: BTreeMap<usize, Vec<String>>,
@@ -30,11 +30,11 @@ struct Told {
     waiting: bool,
 }
 
-impl Script {
+impl OrderedOutput {
     /// Creates a printer for standard output. Triggers `stop` if that is closed.
-    pub fn new(stop: &Stop) -> Script {
-        let told = Told { now: 1, ..Told::default() };
-        Script { told: Mutex::new(told), terminal: std::io::stdout().is_terminal(), stop: stop.clone() }
+    pub fn new(stop: &StopSignal) -> OrderedOutput {
+        let told = OutputState { now: 1, ..OutputState::default() };
+        OrderedOutput { told: Mutex::new(told), terminal: std::io::stdout().is_terminal(), stop: stop.clone() }
     }
 
     /// Prints or buffers one line of a step.
@@ -48,7 +48,7 @@ impl Script {
     }
 
     /// Returns the interval between progress lines.
-    pub fn rhythm(&self) -> Duration {
+    pub fn progress_interval(&self) -> Duration {
         if self.terminal { FAST } else { SLOW }
     }
 
@@ -65,7 +65,7 @@ impl Script {
     }
 
     /// Runs `tell` with the output locked. A closed pipe (`| head`) stops the demo, like Ctrl-C.
-    fn with(&self, tell: impl FnOnce(&mut Told, &mut dyn Write) -> std::io::Result<()>) {
+    fn with(&self, tell: impl FnOnce(&mut OutputState, &mut dyn Write) -> std::io::Result<()>) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         let mut out = std::io::stdout().lock();
         if tell(&mut told, &mut out).and_then(|()| out.flush()).is_err() {
@@ -74,7 +74,7 @@ impl Script {
     }
 }
 
-impl Told {
+impl OutputState {
     fn say(&mut self, step: usize, line: &str, out: &mut dyn Write) -> std::io::Result<()> {
         if step > self.now && step != AFTER {
             self.kept.entry(step).or_default().push(line.to_owned());
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn steps_are_told_in_their_order_whichever_ends_first() {
-        let (mut told, mut out) = (Told { now: 1, ..Told::default() }, Vec::new());
+        let (mut told, mut out) = (OutputState { now: 1, ..OutputState::default() }, Vec::new());
         told.say(0, "hello", &mut out).unwrap();
         told.say(3, "third", &mut out).unwrap();
         told.end(3, &mut out).unwrap();

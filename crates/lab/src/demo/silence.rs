@@ -1,10 +1,10 @@
 //! The demo steps in which heartbeats stop while the node stays up: a frozen daemon, and a firewall.
 
-use super::report::Report;
-use super::steps::{NOTHING, SILENT, to_master, to_slave};
-use super::{DEADTIME, PATIENCE};
-use crate::status::Elsewhere;
-use crate::{Pair, Status};
+use super::report::DemoReport;
+use super::steps::{DEADTIME_LIMIT, NO_OUTAGE_LIMIT, report_failback, report_failover};
+use super::{DEADTIME, WAIT_TIMEOUT};
+use crate::status::ElsewhereJson;
+use crate::{LabPair, StatusJson};
 use anyhow::Result;
 use rustix::process::Signal;
 use std::time::Instant;
@@ -15,50 +15,51 @@ const FILTER: &str = "nft 'add table ip wrong; add chain ip wrong in { type filt
 const NO_FILTER: &str = "nft delete table ip wrong";
 
 /// Freezes and resumes the active daemon, measuring failover and failback.
-pub fn stopped(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn stopped(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let daemon = pair.alpha.alive()?;
     let from = Instant::now();
     daemon.signal(Signal::STOP)?;
-    report.say("  The service address expires on the frozen node before the standby takes over.");
-    to_slave(pair, report, from, "daemon frozen (deadtime 10 s)", SILENT)?;
+    report.print("  The service address expires on the frozen node before the standby takes over.");
+    report_failover(pair, report, from, "daemon frozen (deadtime 10 s)", DEADTIME_LIMIT)?;
 
-    report.say("  The daemon resumes, and finds that it has lost the service address.");
+    report.print("  The daemon resumes, and finds that it has lost the service address.");
     let awake = Instant::now();
     pair.alpha.alive()?.signal(Signal::CONT)?;
-    to_master(pair, report, awake, "failback after the daemon resumes")
+    report_failback(pair, report, awake, "failback after the daemon resumes")
 }
 
 /// Blocks all heartbeats, and checks that no failover happens.
-pub fn filtered(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn filtered(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let from = Instant::now();
     pair.cable.cut();
     for member in pair.both() {
         member.node.sh(FILTER)?.ok("nft")?;
     }
-    report.wait(pair.stop(), "the standby to detect that the service is still up", PATIENCE, || {
-        let elsewhere = Status::of(&pair.beta.node)?.group().elsewhere;
-        Ok(matches!(elsewhere, Some(Elsewhere::Answers { serves: Some(true) })).then_some(()))
+    report.wait(pair.stop(), "the standby to detect that the service is still up", WAIT_TIMEOUT, || {
+        let elsewhere = StatusJson::of(&pair.beta.node)?.group().elsewhere;
+        Ok(matches!(elsewhere, Some(ElsewhereJson::Answers { serves: Some(true) })).then_some(()))
     })?;
-    report.say("  systole status, on the standby:");
+    report.print("  systole status, on the standby:");
     report.quote(&pair.beta.command(&["status"])?.out);
     // Wait another deadtime, to show that no late failover follows.
     let until = Instant::now() + DEADTIME;
-    report.wait(pair.stop(), "another deadtime to pass", PATIENCE, || Ok((Instant::now() >= until).then_some(())))?;
+    report
+        .wait(pair.stop(), "another deadtime to pass", WAIT_TIMEOUT, || Ok((Instant::now() >= until).then_some(())))?;
     report.checked("no failover while the service address still responds", pair.holders.now()? == [pair.alpha.name()]);
 
     pair.cable.restore();
     for member in pair.both() {
         member.node.sh(NO_FILTER)?.ok("nft")?;
     }
-    report.wait(pair.stop(), "heartbeats to resume", PATIENCE, || {
+    report.wait(pair.stop(), "heartbeats to resume", WAIT_TIMEOUT, || {
         let fresh = |age: Option<std::time::Duration>| age.is_some_and(|age| age < DEADTIME);
         let standby = fresh(pair.beta.last_beat(pair.alpha.name())?);
         Ok((standby && fresh(pair.alpha.last_beat(pair.beta.name())?)).then_some(()))
     })?;
     pair.home(report)?;
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-    report.measured("all heartbeats blocked, both nodes up", gap, pair.two_since(from)?, NOTHING);
+    report.measured("all heartbeats blocked, both nodes up", gap, pair.split_brain_since(from)?, NO_OUTAGE_LIMIT);
     Ok(())
 }

@@ -1,34 +1,34 @@
 //! The demo steps for cables, power and daemons. Each injects a failure, waits for recovery and reports the outage.
 
-use super::report::{Report, seconds};
-use super::{DEADTIME, PATIENCE};
-use crate::{Member, Pair, Status};
+use super::report::{DemoReport, seconds};
+use super::{DEADTIME, WAIT_TIMEOUT};
+use crate::{DaemonNode, LabPair, StatusJson};
 use anyhow::{Context, Result};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// The outage limit when no failure detection is needed: a switchover, or a pulled cable while another link is up. It
 /// is several times what Apache needs to stop and start on a busy host.
-const SWIFT: Duration = Duration::from_millis(500);
+const SWITCHOVER_LIMIT: Duration = Duration::from_millis(500);
 /// The limit for "no outage": one request timeout, which load on the host alone can cause.
-pub(super) const NOTHING: Duration = Duration::from_millis(250);
+pub(super) const NO_OUTAGE_LIMIT: Duration = Duration::from_millis(250);
 /// The outage limit when heartbeats stop: deadtime plus the failover.
-pub(super) const SILENT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
+pub(super) const DEADTIME_LIMIT: Duration = DEADTIME.saturating_add(Duration::from_millis(300));
 /// The outage limit for a power failure that the serial link or host probe detects: up to 0.7 s of probes, plus
 /// Apache's start.
-const TOLD: Duration = Duration::from_secs(1);
+const POWER_FAILURE_LIMIT: Duration = Duration::from_secs(1);
 /// The limit for the first start, measured from when both nodes have received a heartbeat.
-const COLD: Duration = Duration::from_secs(2);
+const STARTUP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Sends text over the serial link in both directions.
-pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let (home, standby) = (&pair.alpha.node, &pair.beta.node);
     for (here, there) in [(home, standby), (standby, home)] {
         // Use `exec`, so that killing this process leaves no reader on the port.
         let reader = here.spawn("cat", &["sh", "-c", "exec cat < /dev/ttyS0"])?;
         there.sh("echo test > /dev/ttyS0")?.ok("echo test > /dev/ttyS0")?;
         let what = format!("serial data from {} on {}", there.name(), here.name());
-        let arrived = report.wait(pair.stop(), &what, PATIENCE, || {
+        let arrived = report.wait(pair.stop(), &what, WAIT_TIMEOUT, || {
             let text = std::fs::read_to_string(reader.log())?;
             Ok(text.ends_with('\n').then_some(text))
         })?;
@@ -42,28 +42,33 @@ pub fn serial(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Starts both daemons, and measures the time to the first response.
-pub fn start(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn start(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let from = Instant::now();
     pair.alpha.start()?;
     pair.beta.start()?;
     let heard = both_heard(pair, report)?;
     let page = pair.page_of(report, pair.alpha.name(), from)?;
     let after = page.saturating_duration_since(heard);
-    report.say(&format!(
+    report.print(&format!(
         "  The first response came {} after startup, {} after the nodes made contact.",
         seconds(page - from),
         seconds(after)
     ));
     pair.home(report)?;
-    report.measured("startup, from first contact to first response", after, pair.two_since(from)?, COLD);
+    report.measured(
+        "startup, from first contact to first response",
+        after,
+        pair.split_brain_since(from)?,
+        STARTUP_LIMIT,
+    );
     Ok(())
 }
 
 /// Waits until each node has received a heartbeat from the other, and returns the later of the two times.
-fn both_heard(pair: &Pair, report: &Report) -> Result<Instant> {
+fn both_heard(pair: &LabPair, report: &DemoReport) -> Result<Instant> {
     let [home, standby] = pair.both();
     let mut heard: [Option<Instant>; 2] = [None, None];
-    report.wait(pair.stop(), "the nodes to exchange heartbeats", PATIENCE, || {
+    report.wait(pair.stop(), "the nodes to exchange heartbeats", WAIT_TIMEOUT, || {
         home.alive()?;
         standby.alive()?;
         for (slot, member, other) in [(0, home, standby.name()), (1, standby, home.name())] {
@@ -78,7 +83,7 @@ fn both_heard(pair: &Pair, report: &Report) -> Result<Instant> {
 }
 
 /// Checks that only the active node has Apache and the address.
-pub fn absent(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn absent(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     report.checked("Apache runs on the active node", pair.alpha.runs_apache()?);
     report.checked("Apache does not run on the standby", !pair.beta.runs_apache()?);
     report.checked("only the active node has the service address", pair.holders.now()? == [pair.alpha.name()]);
@@ -86,7 +91,7 @@ pub fn absent(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Checks that the active node serves requests reliably.
-pub fn page(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn page(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     let from = Instant::now();
     pair.steady(report, pair.alpha.name(), 200)?;
     let failed = pair.prober.look(|seen| seen.failed(from, Instant::now()));
@@ -95,85 +100,87 @@ pub fn page(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Unplugs and reconnects the active node's network cable.
-pub fn cable(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn cable(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let pulled = pair.alpha.node.unplug()?;
-    to_slave(pair, report, pulled, "network cable unplugged, serial link up", SWIFT)?;
+    report_failover(pair, report, pulled, "network cable unplugged, serial link up", SWITCHOVER_LIMIT)?;
 
     let plugged = pair.alpha.node.plug()?;
     let back = pair.page_of(report, pair.alpha.name(), plugged)?;
     let gap = pair.moved(plugged, pair.alpha.name())?;
     pair.home(report)?;
-    let two = pair.two_since(plugged)?;
+    let two = pair.split_brain_since(plugged)?;
     // Measure the reconnection only up to the standby's last response; the gap after it is the failback.
     let plug = pair.prober.look(|seen| seen.longest_gap(plugged, back.checked_sub(gap).unwrap_or(plugged)));
-    report.measured("cable reconnected, service continues", plug.length, two, NOTHING);
-    report.measured("failback to the home node (auto_failback on)", gap, two, SWIFT);
+    report.measured("cable reconnected, service continues", plug.length, two, NO_OUTAGE_LIMIT);
+    report.measured("failback to the home node (auto_failback on)", gap, two, SWITCHOVER_LIMIT);
     Ok(())
 }
 
 /// Cuts and restores the active node's power, with the serial link connected.
-pub fn power(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn power(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let what = "the serial link to report the active node's power state";
+    report.wait(pair.stop(), what, WAIT_TIMEOUT, || {
+        Ok((StatusJson::of(&pair.beta.node)?.power() == Some("on")).then_some(()))
+    })?;
     report
-        .wait(pair.stop(), what, PATIENCE, || Ok((Status::of(&pair.beta.node)?.power() == Some("on")).then_some(())))?;
-    report.say("  The serial link's carrier signal drops when the peer loses power, but not when it is busy or hangs.");
-    report.say("  The standby then probes the peer immediately, instead of waiting for deadtime (10 s).");
+        .print("  The serial link's carrier signal drops when the peer loses power, but not when it is busy or hangs.");
+    report.print("  The standby then probes the peer immediately, instead of waiting for deadtime (10 s).");
     let cut = pair.alpha.node.power_cut()?;
-    to_slave(pair, report, cut, "power failure, with a serial link", TOLD)?;
+    report_failover(pair, report, cut, "power failure, with a serial link", POWER_FAILURE_LIMIT)?;
 
-    report.say("  The home node boots and starts its daemon.");
+    report.print("  The home node boots and starts its daemon.");
     let on = Instant::now();
     pair.alpha.node.power_on()?;
     pair.alpha.start()?;
-    to_master(pair, report, on, "failback after the reboot")
+    report_failback(pair, report, on, "failback after the reboot")
 }
 
 /// Cuts the active node's power, which only the host probe can detect early.
-pub fn pulse(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn power_without_serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     pair.cable.cut();
     pair.steady(report, pair.alpha.name(), 200)?;
-    report.wait(pair.stop(), "the active node to answer the standby's pings", PATIENCE, || {
-        let peer = Status::of(&pair.beta.node)?.node(pair.alpha.name());
+    report.wait(pair.stop(), "the active node to answer the standby's pings", WAIT_TIMEOUT, || {
+        let peer = StatusJson::of(&pair.beta.node)?.node(pair.alpha.name());
         Ok(peer.silence.and_then(|silence| silence.host_probe?.answers))
     })?;
-    report.say(
+    report.print(
         "  The standby pings the active node five times a second. A running kernel replies even under heavy load.",
     );
     let cut = pair.alpha.node.power_cut()?;
-    to_slave(pair, report, cut, "power failure, without a serial link", TOLD)
+    report_failover(pair, report, cut, "power failure, without a serial link", POWER_FAILURE_LIMIT)
 }
 
 /// Kills and restarts the active daemon.
-pub fn kill(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn kill(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let daemon = pair.alpha.alive()?;
     let killed = Instant::now();
     daemon.signal(Signal::KILL)?;
     let name = pair.alpha.name();
-    report.wait(pair.stop(), "the node to release the service address and stop Apache", PATIENCE, || {
+    report.wait(pair.stop(), "the node to release the service address and stop Apache", WAIT_TIMEOUT, || {
         let gone = !pair.holders.now()?.iter().any(|holder| holder == name) && !pair.alpha.runs_apache()?;
         Ok(gone.then_some(()))
     })?;
     let cleaned = killed.elapsed();
-    report.say(&format!("  The node released the service address and stopped Apache after {}.", seconds(cleaned)));
+    report.print(&format!("  The node released the service address and stopped Apache after {}.", seconds(cleaned)));
     report.checked("the killed daemon's services stop before deadtime", cleaned < DEADTIME);
-    to_slave(pair, report, killed, "daemon killed (deadtime 10 s)", SILENT)?;
+    report_failover(pair, report, killed, "daemon killed (deadtime 10 s)", DEADTIME_LIMIT)?;
 
-    report.say("  The daemon is restarted.");
+    report.print("  The daemon is restarted.");
     let again = Instant::now();
     pair.alpha.start()?;
-    to_master(pair, report, again, "failback after the daemon restarts")
+    report_failback(pair, report, again, "failback after the daemon restarts")
 }
 
 /// Shuts down both daemons, and replays their recordings.
-pub fn stop(pair: &mut Pair, report: &mut Report) -> Result<()> {
+pub fn stop(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
     pair.home(report)?;
     let asked = Instant::now();
     pair.alpha.alive()?.signal(Signal::TERM)?;
-    to_slave(pair, report, asked, "clean shutdown, without waiting for deadtime", SWIFT)?;
+    report_failover(pair, report, asked, "clean shutdown, without waiting for deadtime", SWITCHOVER_LIMIT)?;
     ended(&mut pair.alpha, report)?;
 
     pair.beta.alive()?.signal(Signal::TERM)?;
@@ -185,12 +192,12 @@ pub fn stop(pair: &mut Pair, report: &mut Report) -> Result<()> {
 }
 
 /// Replays all of a node's recordings. Returns false if there are none, or if any decision differs.
-fn replays(member: &Member, report: &Report) -> Result<bool> {
+fn replays(member: &DaemonNode, report: &DemoReport) -> Result<bool> {
     const DIRECTORY: &str = "/var/lib/heartbeat/recordings";
     let found = std::fs::read_dir(member.node.disk(DIRECTORY)).context("cannot list the recordings")?;
     let mut names = found.map(|entry| Ok(entry?.file_name())).collect::<Result<Vec<_>>>()?;
     names.sort();
-    report.say(&format!("  systole replay, on {}:", member.name()));
+    report.print(&format!("  systole replay, on {}:", member.name()));
     let mut same = !names.is_empty();
     for name in names {
         let file = format!("{DIRECTORY}/{}", name.to_string_lossy());
@@ -202,15 +209,15 @@ fn replays(member: &Member, report: &Report) -> Result<bool> {
 }
 
 /// Waits for the daemon to exit, and checks that it left no processes.
-fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
+fn ended(member: &mut DaemonNode, report: &mut DemoReport) -> Result<()> {
     let mut daemon = member.daemon.take().context("no daemon to wait for")?;
-    let status = daemon.wait(PATIENCE)?;
+    let status = daemon.wait(WAIT_TIMEOUT)?;
     let status = status.with_context(|| format!("the daemon on {} did not exit", member.name()))?;
     let first = member.node.pid()?;
     let left = member.node.processes()?.into_iter().filter(|p| p.pid != first && !p.zombie);
     let left: Vec<String> = left.map(|p| p.name).collect();
     if !left.is_empty() || !status.success() {
-        report.say(&format!(
+        report.print(&format!(
             "  The daemon on {} ended with {status}; processes still running: {}",
             member.name(),
             left.join(", ")
@@ -221,20 +228,33 @@ fn ended(member: &mut Member, report: &mut Report) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn to_slave(pair: &Pair, report: &mut Report, from: Instant, what: &str, bound: Duration) -> Result<()> {
+pub(super) fn report_failover(
+    pair: &LabPair,
+    report: &mut DemoReport,
+    from: Instant,
+    what: &str,
+    bound: Duration,
+) -> Result<()> {
     arrived(pair, report, from, pair.beta.name(), what, bound)
 }
 
-pub(super) fn to_master(pair: &Pair, report: &mut Report, from: Instant, what: &str) -> Result<()> {
-    arrived(pair, report, from, pair.alpha.name(), what, SWIFT)
+pub(super) fn report_failback(pair: &LabPair, report: &mut DemoReport, from: Instant, what: &str) -> Result<()> {
+    arrived(pair, report, from, pair.alpha.name(), what, SWITCHOVER_LIMIT)
 }
 
 /// Waits until `who` serves steadily, and reports the outage.
-fn arrived(pair: &Pair, report: &mut Report, from: Instant, who: &str, what: &str, bound: Duration) -> Result<()> {
+fn arrived(
+    pair: &LabPair,
+    report: &mut DemoReport,
+    from: Instant,
+    who: &str,
+    what: &str,
+    bound: Duration,
+) -> Result<()> {
     pair.page_of(report, who, from)?;
     pair.steady(report, who, 100)?;
     pair.only_holder(report, who)?;
     let outage = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-    report.measured(what, outage.max(pair.moved(from, who)?), pair.two_since(from)?, bound);
+    report.measured(what, outage.max(pair.moved(from, who)?), pair.split_brain_since(from)?, bound);
     Ok(())
 }

@@ -34,20 +34,20 @@ fn a_power_cut_noted_late_counts_from_its_own_moment() {
 }
 
 #[test]
-fn what_a_kernel_still_says_after_the_power_cut_holds_nothing() {
+fn events_after_a_power_failure_are_ignored() {
     let start = Instant::now();
-    let holders = Holders::new(Ipv4Addr::LOCALHOST).unwrap();
+    let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let refreshed = at(start, 7, "a", true);
     holders.inner.book().events.extend([at(start, 0, "a", true), refreshed, at(start, 9, "b", true)]);
     holders.forget("a", start + Duration::from_millis(5));
-    assert_eq!(holders.two_at_once(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
+    assert_eq!(holders.split_brain_time(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
     assert_eq!(holders.now().unwrap(), ["b"]);
 }
 
 #[test]
 fn a_renewal_is_no_change() {
     let start = Instant::now();
-    let holders = Holders::new(Ipv4Addr::LOCALHOST).unwrap();
+    let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let events = [(0, "a", true), (5, "a", true), (6, "b", false), (7, "a", false), (8, "b", true), (9, "b", true)];
     holders.inner.book().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
     assert_eq!(holders.changes(start).unwrap(), [("a".to_owned(), false), ("b".to_owned(), true)]);

@@ -25,7 +25,7 @@ fn several_messages_in_one_datagram() {
     bytes.extend(message(16, address));
     bytes.extend(message(DELETED_ADDRESS, address));
     let read = Instant::now();
-    let want = |present| Change { address: address.into(), present, read };
+    let want = |present| LabAddressChange { address: address.into(), present, read };
     assert_eq!(parse(&bytes, read), [want(true), want(false)]);
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 /// One process of a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct LabProcessInfo {
     /// Process id on the host.
     pub pid: u32,
     /// Name of the program.
@@ -17,7 +17,7 @@ pub struct Seen {
     pub zombie: bool,
 }
 
-impl Seen {
+impl LabProcessInfo {
     /// Returns whether this is an Apache server process. Excludes the preflight check `apache2 -t`, whose command line
     /// is briefly empty as it starts and exits.
     pub fn is_apache(&self) -> bool {
@@ -31,7 +31,7 @@ impl Seen {
 }
 
 /// All processes whose process namespace is the one of `machine`.
-pub fn inside(machine: &Namespace) -> Result<Vec<Seen>> {
+pub fn inside(machine: &Namespace) -> Result<Vec<LabProcessInfo>> {
     let wanted = std::fs::read_link(machine.path("pid"))?;
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc")?.flatten() {
@@ -45,12 +45,12 @@ pub fn inside(machine: &Namespace) -> Result<Vec<Seen>> {
     Ok(found)
 }
 
-fn look(pid: u32, directory: &Path) -> Option<Seen> {
+fn look(pid: u32, directory: &Path) -> Option<LabProcessInfo> {
     let stat = std::fs::read_to_string(directory.join("stat")).ok()?;
     // "PID (name) S ...": the name itself may hold blanks and brackets.
     let (head, tail) = stat.rsplit_once(')')?;
     let name = head.split_once('(')?.1.to_owned();
     let line = std::fs::read(directory.join("cmdline")).ok()?;
     let line = String::from_utf8_lossy(&line).replace('\0', " ").trim().to_owned();
-    Some(Seen { pid, name, line, zombie: tail.trim_start().starts_with(['Z', 'X']) })
+    Some(LabProcessInfo { pid, name, line, zombie: tail.trim_start().starts_with(['Z', 'X']) })
 }

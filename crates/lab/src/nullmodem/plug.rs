@@ -13,12 +13,12 @@ use systole_sys::pty::lose_carrier;
 /// The device that a machine sees as /dev/ttyS0.
 #[derive(Debug, Clone)]
 pub struct SerialEnd {
-    port: Arc<Port>,
-    far: Arc<Port>,
+    port: Arc<PtyPort>,
+    far: Arc<PtyPort>,
 }
 
 #[derive(Debug)]
-pub(super) struct Port {
+pub(super) struct PtyPort {
     path: PathBuf,
     /// Kept open so that the line exists, and stays raw, while no machine has it open.
     line: Mutex<OwnedFd>,
@@ -26,7 +26,7 @@ pub(super) struct Port {
 }
 
 impl SerialEnd {
-    pub(super) fn new(port: &Arc<Port>, far: &Arc<Port>) -> SerialEnd {
+    pub(super) fn new(port: &Arc<PtyPort>, far: &Arc<PtyPort>) -> SerialEnd {
         SerialEnd { port: Arc::clone(port), far: Arc::clone(far) }
     }
 
@@ -49,9 +49,9 @@ impl SerialEnd {
     }
 }
 
-impl Port {
+impl PtyPort {
     /// Opens a pseudo terminal, and returns its master with the port.
-    pub(super) fn new() -> Result<(OwnedFd, Arc<Port>)> {
+    pub(super) fn new() -> Result<(OwnedFd, Arc<PtyPort>)> {
         let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)
             .context("cannot open a pseudo terminal for the serial link")?;
         rustix::io::ioctl_fionbio(&master, true)?;
@@ -62,7 +62,7 @@ impl Port {
         // Test the hangup now, so that a missing capability cannot silently suppress a later fault.
         lose_carrier(&open(&path)?).context("cannot hang up a pseudo terminal (CAP_SYS_ADMIN is required)")?;
         let line = Mutex::new(open_raw(&path)?);
-        Ok((master, Arc::new(Port { path, line, powered: AtomicBool::new(true) })))
+        Ok((master, Arc::new(PtyPort { path, line, powered: AtomicBool::new(true) })))
     }
 
     pub(super) fn is_powered(&self) -> bool {

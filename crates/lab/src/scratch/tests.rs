@@ -13,7 +13,7 @@ fn only_names_of_labs_have_an_owner() {
 
 #[test]
 fn two_directories_of_one_process_differ_and_vanish() {
-    let (a, b) = (Scratch::new().unwrap(), Scratch::new().unwrap());
+    let (a, b) = (LabDirectory::new().unwrap(), LabDirectory::new().unwrap());
     assert_ne!(a.path(), b.path());
     let kept = a.path().to_owned();
     std::fs::write(kept.join("file"), "x").unwrap();
@@ -27,7 +27,7 @@ fn a_dead_owner_loses_its_directory_and_a_living_one_does_not() {
     let mut child = std::process::Command::new("true").spawn().unwrap();
     let dead = child.id();
     child.wait().unwrap();
-    let parent = Scratch::new().unwrap();
+    let parent = LabDirectory::new().unwrap();
     let stale = parent.path().join(format!("{PREFIX}{dead}-0"));
     let living = parent.path().join(format!("{PREFIX}{}-77", std::process::id()));
     std::fs::create_dir(&stale).unwrap();

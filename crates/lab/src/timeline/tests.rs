@@ -3,13 +3,13 @@
 
 use super::*;
 
-fn timeline(start: Instant, answers: &[(u64, Option<&str>)]) -> Timeline {
-    let answer = |(at, who): &(u64, Option<&str>)| Answer {
+fn timeline(start: Instant, answers: &[(u64, Option<&str>)]) -> ResponseTimeline {
+    let answer = |(at, who): &(u64, Option<&str>)| RequestResult {
         asked: start + Duration::from_millis(*at),
         done: start + Duration::from_millis(*at),
         who: who.map(str::to_owned),
     };
-    Timeline { answers: answers.iter().map(answer).collect() }
+    ResponseTimeline { answers: answers.iter().map(answer).collect() }
 }
 
 const A: Option<&str> = Some("a");
@@ -21,13 +21,16 @@ fn a_gap_runs_from_good_page_to_good_page() {
     let ms = |n| start + Duration::from_millis(n);
     let seen = timeline(start, &[(10, A), (20, A), (25, None), (90, None), (120, B), (125, B)]);
     let gap = seen.longest_gap(ms(0), ms(126));
-    assert_eq!(gap, Gap { length: Duration::from_millis(100), before: Some("a".into()), after: Some("b".into()) });
+    assert_eq!(
+        gap,
+        ResponseGap { length: Duration::from_millis(100), before: Some("a".into()), after: Some("b".into()) }
+    );
     // A gap that started before the interval counts in full.
     assert_eq!(seen.longest_gap(ms(50), ms(126)).length, Duration::from_millis(100));
     // A gap that is still open counts up to the end of the interval.
     assert_eq!(
         seen.longest_gap(ms(0), ms(80)),
-        Gap { length: Duration::from_millis(60), before: Some("a".into()), after: None }
+        ResponseGap { length: Duration::from_millis(60), before: Some("a".into()), after: None }
     );
     assert_eq!(seen.longest_gap(ms(121), ms(126)).length, Duration::from_millis(5));
     // An outage from an earlier fault must not be attributed to the recovery.
@@ -36,19 +39,19 @@ fn a_gap_runs_from_good_page_to_good_page() {
 }
 
 #[test]
-fn the_dark_is_the_sum_of_its_gaps_without_hitches() {
+fn total_outage_ignores_short_gaps() {
     let start = Instant::now();
     let ms = |n| start + Duration::from_millis(n);
     let seen = timeline(start, &[(10, A), (100, None), (210, B), (230, B), (400, A)]);
-    assert_eq!(seen.dark(ms(0), ms(550), Duration::from_millis(100)), Duration::from_millis(200 + 170 + 150));
-    assert_eq!(seen.dark(ms(220), ms(300), Duration::from_millis(50)), Duration::from_millis(70));
+    assert_eq!(seen.total_outage(ms(0), ms(550), Duration::from_millis(100)), Duration::from_millis(200 + 170 + 150));
+    assert_eq!(seen.total_outage(ms(220), ms(300), Duration::from_millis(50)), Duration::from_millis(70));
 }
 
 #[test]
 fn no_answer_at_all_is_one_gap() {
     let start = Instant::now();
     let until = start + Duration::from_secs(3);
-    assert_eq!(Timeline::default().longest_gap(start, until).length, Duration::from_secs(3));
+    assert_eq!(ResponseTimeline::default().longest_gap(start, until).length, Duration::from_secs(3));
 }
 
 #[test]

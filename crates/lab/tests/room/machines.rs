@@ -3,15 +3,15 @@
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_lab::{ADDRESS, Node, Prober, Stop, Turn, Wiring, require_program};
+use systole_lab::{ADDRESS, HttpProber, LabNode, PairOptions, StopSignal, TestPermit, require_program};
 
 const LONG: Duration = Duration::from_secs(60);
 
-type Pair = systole_lab::Pair<Node>;
+type Pair = systole_lab::LabPair<LabNode>;
 
-fn pair() -> (Turn, Pair) {
-    let wiring = Wiring { names: ["nico.test.local", "dracofeu"], ..Wiring::default() };
-    (Turn::take(), Pair::new(&Stop::new().unwrap(), &wiring, Ok).unwrap())
+fn pair() -> (TestPermit, Pair) {
+    let wiring = PairOptions { names: ["nico.test.local", "dracofeu"], ..PairOptions::default() };
+    (TestPermit::take(), Pair::new(&StopSignal::new().unwrap(), &wiring, Ok).unwrap())
 }
 
 fn wait(pair: &Pair, what: &str, mut condition: impl FnMut() -> bool) {
@@ -19,18 +19,18 @@ fn wait(pair: &Pair, what: &str, mut condition: impl FnMut() -> bool) {
     assert!(seen.is_some(), "waited {LONG:?} for: {what}");
 }
 
-fn done(node: &Node, line: &str) -> String {
+fn done(node: &LabNode, line: &str) -> String {
     node.sh(line).unwrap().ok(line).unwrap().out
 }
 
 /// Adds the service address, and announces it with an ARP request to the client.
-fn take(node: &Node) {
+fn take(node: &LabNode) {
     done(node, "ip address add 192.168.1.236/24 dev eth0 label eth0:0 && ip neighbour flush dev eth0");
     reach(node, "192.168.1.100", Some("192.168.1.236"));
 }
 
 /// Returns whether `other` answers ARP. A datagram to the discard port triggers the request.
-fn reach(node: &Node, other: &str, from: Option<&str>) -> bool {
+fn reach(node: &LabNode, other: &str, from: Option<&str>) -> bool {
     let bind = from.map(|from| format!("src {from}")).unwrap_or_default();
     done(node, &format!("ip route replace {other}/32 dev eth0 {bind} && echo x >/dev/udp/{other}/9"));
     let found = format!(
@@ -42,18 +42,18 @@ fn reach(node: &Node, other: &str, from: Option<&str>) -> bool {
     code == Some(0)
 }
 
-fn release(node: &Node) {
+fn release(node: &LabNode) {
     done(node, "ip address delete 192.168.1.236/24 dev eth0");
 }
 
 /// Waits for `count` consecutive successful responses from `who`.
-fn steady(pair: &Pair, prober: &Prober, who: &str, count: usize) {
+fn steady(pair: &Pair, prober: &HttpProber, who: &str, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} pages of {who}"), || prober.look(|seen| seen.steady(from, who, count)));
 }
 
 /// `count` requests that were sent after this call began have failed.
-fn failing(pair: &Pair, prober: &Prober, count: usize) {
+fn failing(pair: &Pair, prober: &HttpProber, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} failed requests"), || {
         prober.look(|seen| seen.answers.iter().filter(|one| one.asked > from && one.who.is_none()).count()) >= count
@@ -116,7 +116,7 @@ fn the_serial_test_of_the_tutorial() {
 #[test]
 fn a_pulled_plug_drops_the_carrier_and_a_silent_port_does_not() {
     let (_turn, mut pair) = pair();
-    let carrier = |node: &Node| done(node, "cat /sys/class/net/eth0/carrier 2>/dev/null || echo 0").trim() == "1";
+    let carrier = |node: &LabNode| done(node, "cat /sys/class/net/eth0/carrier 2>/dev/null || echo 0").trim() == "1";
     wait(&pair, "carrier", || carrier(&pair.alpha));
     pair.alpha.unplug().unwrap();
     wait(&pair, "no carrier", || !carrier(&pair.alpha));
@@ -173,7 +173,7 @@ fn the_client_measures_an_outage_of_known_length() {
     wait(&pair, "the address on one node", || pair.holders.now().unwrap() == ["dracofeu"]);
     steady(&pair, &prober, "dracofeu", 20);
     let now = Instant::now();
-    let two = pair.holders.two_at_once(from, now).unwrap();
+    let two = pair.holders.split_brain_time(from, now).unwrap();
     assert!(two >= still - both && two <= now - from, "{two:?}");
     assert!(prober.look(|seen| seen.moved(from, "dracofeu")).is_some());
 }
@@ -212,19 +212,19 @@ fn two_labs_side_by_side_do_not_meet() {
 #[test]
 fn a_stranger_hears_and_reaches_every_machine() {
     let (_turn, pair) = pair();
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     let from = Instant::now();
-    let ears = pair.both().map(|node| node.ear().unwrap());
-    let said = |ear: &systole_lab::Ear| ear.heard(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
+    let ears = pair.both().map(|node| node.capture().unwrap());
+    let said = |ear: &systole_lab::PacketCapture| ear.received(from).into_iter().map(|d| d.bytes).collect::<Vec<_>>();
     // One after the other: two datagrams that are under way together may overtake each other.
-    stranger.shout(b"to all").unwrap();
+    stranger.broadcast(b"to all").unwrap();
     wait(&pair, "the broadcast", || ears.iter().all(|ear| said(ear) == [b"to all"]));
-    stranger.say(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
+    stranger.send_to(Ipv4Addr::new(192, 168, 1, 2), b"to one").unwrap();
     wait(&pair, "both", || said(&ears[0]) == [b"to all"] && said(&ears[1]) == [b"to all", b"to one"]);
     // The rogue host also receives a machine's broadcast.
     let shout = "socket S, PF_INET, SOCK_DGRAM, 0; setsockopt S, SOL_SOCKET, SO_BROADCAST, 1; \
                  send S, q(beat), 0, sockaddr_in 694, inet_aton q(192.168.1.255)";
     done(&pair.alpha, &format!("perl -MSocket -e '{shout}'"));
-    wait(&pair, "the beat", || stranger.heard(from).iter().any(|d| d.bytes == b"beat"));
-    assert!(stranger.shout(&vec![0; 70_000]).is_err(), "no datagram is that long");
+    wait(&pair, "the beat", || stranger.received(from).iter().any(|d| d.bytes == b"beat"));
+    assert!(stranger.broadcast(&vec![0; 70_000]).is_err(), "no datagram is that long");
 }

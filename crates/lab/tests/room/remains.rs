@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// A process that holds a lab, and what it made.
-struct Holder {
+struct RunningLab {
     child: Child,
     processes: Vec<String>,
     namespaces: BTreeSet<String>,
@@ -18,7 +18,7 @@ struct Holder {
     directory: PathBuf,
 }
 
-fn hold(tmp: &Path) -> Holder {
+fn hold(tmp: &Path) -> RunningLab {
     let mut child = Command::new(env!("CARGO_BIN_EXE_hold")).env("TMPDIR", tmp).stdout(Stdio::piped()).spawn().unwrap();
     let (mut processes, mut namespaces, mut directory) = (Vec::new(), BTreeSet::new(), None);
     for line in BufReader::new(child.stdout.take().unwrap()).lines() {
@@ -34,7 +34,7 @@ fn hold(tmp: &Path) -> Holder {
     let in_use = namespaces_in_use();
     let pin = |name| in_use.iter().filter(|(its, _)| its == name).find_map(|(_, path)| File::open(path).ok());
     let _pinned = namespaces.iter().map(|name| pin(name).expect("while it is held, a namespace can be seen")).collect();
-    Holder { child, processes, namespaces, _pinned, directory: directory.unwrap() }
+    RunningLab { child, processes, namespaces, _pinned, directory: directory.unwrap() }
 }
 
 /// The namespaces of all processes, each by its name and with a path to it.
@@ -51,7 +51,7 @@ fn text(program: &str, words: &[&str]) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-impl Holder {
+impl RunningLab {
     fn signal(&mut self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
@@ -90,7 +90,7 @@ fn a_held_lab_touches_nothing_of_the_host() {
 }
 
 #[test]
-fn signals_that_ask_leave_nothing_at_the_moment_of_exit() {
+fn catchable_signals_clean_up_before_exit() {
     let tmp = tempdir();
     for signal in [Signal::INT, Signal::TERM, Signal::HUP] {
         let mut holder = hold(&tmp);

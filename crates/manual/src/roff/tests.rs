@@ -1,10 +1,10 @@
 //! Tests for converting Markdown to roff.
 
-use super::Page;
+use super::ManPage;
 
 #[test]
 fn headings_tables_and_examples_become_a_page() {
-    let page = Page { name: "ha.cf", about: "about it", version: "1.2.3", see: "systole(1)" };
+    let page = ManPage { name: "ha.cf", about: "about it", version: "1.2.3", see: "systole(1)" };
     let text = "One `line` with\na [link](x.md).\n\n### Times\n\n| line | meaning |\n| --- | --- |\n| `keepalive 2` | beats \\| time |\n\n- an item\n\n```ha.cf\n.node a\n```\n";
     let page = String::from_utf8(page.of(text)).unwrap_or_default();
     for part in [

@@ -1,11 +1,11 @@
 //! The database role `systole`, its password and the rules of `pg_hba.conf`.
 
-use super::cluster::Cluster;
-use super::conf::Place;
+use super::cluster::PgCluster;
+use super::conf::ConfLocation;
 use super::error::{Error, Result};
-use super::finding::Finding;
+use super::finding::PgFinding;
 use super::process;
-use super::session::Session;
+use super::session::SqlSession;
 use crate::files;
 use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
@@ -21,18 +21,18 @@ const FUNCTIONS: [&str; 4] = [
     "pg_read_binary_file(text, bigint, bigint, boolean)",
 ];
 
-pub fn write_password(cluster: &Cluster, secret: &str) -> Result<()> {
+pub fn write_password(cluster: &PgCluster, secret: &str) -> Result<()> {
     Ok(files::write(&cluster.password_file(), format!("{PASSWORD_PREFIX}{secret}\n"), 0o600)?)
 }
 
-pub fn password(cluster: &Cluster) -> Result<String> {
+pub fn password(cluster: &PgCluster) -> Result<String> {
     let text = files::read_text(cluster.password_file()).unwrap_or_default();
     let password = text.lines().find_map(|line| line.strip_prefix(PASSWORD_PREFIX));
     password.map(str::to_owned).ok_or_else(|| Error::NoPassword(cluster.password_file()))
 }
 
 /// Puts the peer's rule first, where no other rule shadows it.
-pub fn add_rule(cluster: &Cluster) -> Result<()> {
+pub fn add_rule(cluster: &PgCluster) -> Result<()> {
     files::edit_lines(&cluster.hba_file(), |lines| {
         lines.retain(|line| line != HBA_LINE);
         lines.insert(0, HBA_LINE.to_vec());
@@ -41,7 +41,7 @@ pub fn add_rule(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-pub fn remove_rule(cluster: &Cluster) -> Result<()> {
+pub fn remove_rule(cluster: &PgCluster) -> Result<()> {
     Ok(files::edit_lines(&cluster.hba_file(), |lines| lines.retain(|line| line != HBA_LINE))?)
 }
 
@@ -54,12 +54,12 @@ fn privileges() -> [String; 4] {
     ]
 }
 
-pub fn role_exists(session: &Session) -> Result<bool> {
+pub fn role_exists(session: &SqlSession) -> Result<bool> {
     session.value("to_regrole('systole') IS NOT NULL")
 }
 
 /// Creates or repairs the role. The password is hashed here, so that no log or statistics view can show it.
-pub fn create_role(session: &Session, secret: &str) -> Result<()> {
+pub fn create_role(session: &SqlSession, secret: &str) -> Result<()> {
     let verb = if role_exists(session)? { "ALTER" } else { "CREATE" };
     let verifier = escape_literal(&postgres_protocol::password::scram_sha_256(secret.as_bytes()));
     let grants = privileges().map(|privilege| format!("GRANT {privilege} TO systole;")).concat();
@@ -69,7 +69,7 @@ pub fn create_role(session: &Session, secret: &str) -> Result<()> {
     ))
 }
 
-pub fn drop_role(session: &Session) -> Result<()> {
+pub fn drop_role(session: &SqlSession) -> Result<()> {
     if !role_exists(session)? {
         return Ok(());
     }
@@ -77,7 +77,7 @@ pub fn drop_role(session: &Session) -> Result<()> {
     session.execute(&format!("SET synchronous_commit = local; {revokes} DROP ROLE systole"))
 }
 
-pub fn role_is_usable(session: &Session) -> Result<bool> {
+pub fn role_is_usable(session: &SqlSession) -> Result<bool> {
     let functions =
         FUNCTIONS.map(|function| format!(" AND has_function_privilege(oid, '{function}', 'EXECUTE')")).concat();
     session.value(&format!(
@@ -89,7 +89,7 @@ pub fn role_is_usable(session: &Session) -> Result<bool> {
 
 /// A line of `pg_hba.conf`, as the server parses it.
 #[derive(Debug, Default, Deserialize)]
-pub struct Rule {
+pub struct HbaRule {
     line: usize,
     kind: String,
     databases: Vec<String>,
@@ -100,7 +100,7 @@ pub struct Rule {
     error: Option<String>,
 }
 
-pub fn rules(session: &Session) -> Result<Vec<Rule>> {
+pub fn rules(session: &SqlSession) -> Result<Vec<HbaRule>> {
     session.rows(
         "SELECT coalesce(line_number, 0) AS line, coalesce(type, '') AS kind, coalesce(database, '{}') AS databases,
              coalesce(user_name, '{}') AS users, coalesce(address, '') AS address, netmask, coalesce(auth_method, '') AS method,
@@ -109,14 +109,14 @@ pub fn rules(session: &Session) -> Result<Vec<Rule>> {
     )
 }
 
-pub fn invalid_rules(cluster: &Cluster, rules: &[Rule]) -> Vec<Finding> {
+pub fn invalid_rules(cluster: &PgCluster, rules: &[HbaRule]) -> Vec<PgFinding> {
     let invalid = rules.iter().filter_map(|rule| Some((rule.line, rule.error.clone()?)));
     invalid
-        .map(|(line, error)| Finding::InvalidLine { place: Place { file: cluster.hba_file(), line }, error })
+        .map(|(line, error)| PgFinding::InvalidLine { place: ConfLocation { file: cluster.hba_file(), line }, error })
         .collect()
 }
 
-impl Rule {
+impl HbaRule {
     fn applies_to(&self, database: &str, user: &str) -> bool {
         self.kind.starts_with("host")
             && self.databases.iter().any(|name| name == database || name == "all" && database != "replication")
@@ -141,14 +141,14 @@ impl Rule {
         })
     }
 
-    fn covers_network_of(&self, other: &Rule) -> bool {
+    fn covers_network_of(&self, other: &HbaRule) -> bool {
         (&self.address, self.netmask) == (&other.address, other.netmask)
             || self.covers(other.address.parse().ok()) == Some(true) && self.netmask <= other.netmask
     }
 }
 
 /// Returns false if the peer certainly could not log in, for replication or for a rewind.
-pub fn admits_peer(rules: &[Rule], peer: Option<IpAddr>) -> bool {
+pub fn admits_peer(rules: &[HbaRule], peer: Option<IpAddr>) -> bool {
     ["replication", "postgres"].iter().all(|database| {
         let verdict = rules.iter().filter(|rule| rule.applies_to(database, "systole")).find_map(|rule| {
             let admits = matches!(&*rule.method, "scram-sha-256" | "md5" | "password" | "trust");
@@ -165,8 +165,9 @@ pub fn admits_peer(rules: &[Rule], peer: Option<IpAddr>) -> bool {
 }
 
 /// Describes clients that the primary lets in and the replica would not. Rules for the nodes themselves may differ.
-pub fn missing_rule(primary: &[Rule], replica: &[Rule], nodes: &[String]) -> Option<String> {
-    let admits_clients = |rule: &&Rule| rule.kind.starts_with("host") && rule.method != "reject" && !rule.is_loopback();
+pub fn missing_rule(primary: &[HbaRule], replica: &[HbaRule], nodes: &[String]) -> Option<String> {
+    let admits_clients =
+        |rule: &&HbaRule| rule.kind.starts_with("host") && rule.method != "reject" && !rule.is_loopback();
     for rule in primary.iter().filter(admits_clients).filter(|rule| !nodes.contains(&rule.address)) {
         for database in &rule.databases {
             for user in rule.users.iter().filter(|user| *user != "systole") {
@@ -181,9 +182,9 @@ pub fn missing_rule(primary: &[Rule], replica: &[Rule], nodes: &[String]) -> Opt
 }
 
 /// Returns the line of a rejection that only the replica has, if it can shadow a later rule.
-pub fn extra_rejection(primary: &[Rule], replica: &[Rule]) -> Option<usize> {
-    let rejects = |rule: &&Rule| rule.kind.starts_with("host") && rule.method == "reject";
-    let is_shared = |rule: &Rule| {
+pub fn extra_rejection(primary: &[HbaRule], replica: &[HbaRule]) -> Option<usize> {
+    let rejects = |rule: &&HbaRule| rule.kind.starts_with("host") && rule.method == "reject";
+    let is_shared = |rule: &HbaRule| {
         let mut theirs = primary.iter().filter(rejects);
         theirs.any(|other| {
             other.databases == rule.databases && other.users == rule.users && other.covers_network_of(rule)
@@ -197,19 +198,19 @@ pub fn extra_rejection(primary: &[Rule], replica: &[Rule]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Vec<Rule> {
+    fn parse(text: &str) -> Vec<HbaRule> {
         let rule = |line: &str| {
             let words: Vec<&str> = line.split_whitespace().collect();
             let list = |index: usize| words[index].split(',').map(str::to_owned).collect();
             let (kind, address, method) = (words[0].into(), words[3].into(), words[words.len() - 1].into());
-            Rule {
+            HbaRule {
                 kind,
                 databases: list(1),
                 users: list(2),
                 address,
                 netmask: words[4].parse().ok(),
                 method,
-                ..Rule::default()
+                ..HbaRule::default()
             }
         };
         text.split(';').map(rule).collect()

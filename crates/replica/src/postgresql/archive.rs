@@ -3,15 +3,15 @@
 //! The new primary archives only what it writes, and a standby archives nothing. So the old primary copies its backlog to a spool
 //! directory when it rejoins, and a background job passes that to `archive_command`. A slow archive delays no switchover.
 
-use super::cluster::Cluster;
-use super::compare::Comparison;
+use super::cluster::PgCluster;
+use super::compare::WalComparison;
 use super::conf::assignment;
 use super::error::Result;
-use super::finding::Finding;
-use super::session::{PATIENT, Session};
+use super::finding::PgFinding;
+use super::session::{PATIENT, SqlSession};
 use super::wal::Wal;
 use crate::account::as_root;
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::files;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,7 +23,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
 const ERROR: &str = "error.txt";
 const SCRIPT: &str = "command.sh";
 
-fn spool(cluster: &Cluster) -> PathBuf {
+fn spool(cluster: &PgCluster) -> PathBuf {
     cluster.data.sibling("unarchived")
 }
 
@@ -31,19 +31,19 @@ fn status_file(wal_file: &Path, status: &str) -> PathBuf {
     files::parent(wal_file).join("archive_status").join(files::name(wal_file)).with_added_extension(status)
 }
 
-pub fn is_failing(session: &Session) -> Result<bool> {
+pub fn is_failing(session: &SqlSession) -> Result<bool> {
     session.value(
         "SELECT (current_setting('archive_mode') <> 'off'
              AND last_failed_time > greatest(last_archived_time, pg_postmaster_start_time())) IS TRUE FROM pg_stat_archiver",
     )
 }
 
-pub fn gap(cluster: &Cluster) -> Option<Finding> {
-    spool(cluster).join(ERROR).exists().then(|| Finding::ArchiveGap(spool(cluster)))
+pub fn gap(cluster: &PgCluster) -> Option<PgFinding> {
+    spool(cluster).join(ERROR).exists().then(|| PgFinding::ArchiveGap(spool(cluster)))
 }
 
 /// Spools the unarchived files that belong to the primary's history.
-pub fn save_backlog(cluster: &Cluster, session: &Session, wal: &Wal, comparison: &Comparison) -> Result<()> {
+pub fn save_backlog(cluster: &PgCluster, session: &SqlSession, wal: &Wal, comparison: &WalComparison) -> Result<()> {
     if session.setting("archive_mode")? != "on" {
         return Ok(());
     }
@@ -71,7 +71,7 @@ pub fn forget_backlog(wal: &Wal) -> Result<()> {
 }
 
 /// Starts the background job if there is work for it.
-pub fn resume(cluster: &Cluster) -> Result<()> {
+pub fn resume(cluster: &PgCluster) -> Result<()> {
     if spool(cluster).exists() && !files::is_newer_than(&cluster.runtime_file(JOB), RETRY_INTERVAL) {
         cluster.stamp(JOB)?;
         cluster.start_job(JOB)?;
@@ -79,9 +79,9 @@ pub fn resume(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-pub fn drain(cluster: &Cluster) -> Result<()> {
+pub fn drain(cluster: &PgCluster) -> Result<()> {
     let _lock = as_root(|| files::lock(&cluster.runtime_file("archive.lock")))?;
-    let template = Session::local(cluster, PATIENT)?.setting("archive_command")?;
+    let template = SqlSession::local(cluster, PATIENT)?.setting("archive_command")?;
     let spool = spool(cluster);
     let report = |error: String| Ok(files::write(&spool.join(ERROR), error + "\n", 0o600)?);
     if matches!(template.as_str(), "" | "(disabled)") {
@@ -94,7 +94,7 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
         // The variables may be secret, so keep them out of the arguments. The database controls them, so keep them out
         // of root's environment.
         files::write(&spool.join(SCRIPT), script, 0o600)?;
-        match Program::unprivileged("sh").arg(spool.join(SCRIPT)).timeout(COMMAND_TIMEOUT).output() {
+        match ExternalProgram::unprivileged("sh").arg(spool.join(SCRIPT)).timeout(COMMAND_TIMEOUT).output() {
             Ok(_) => files::remove(file)?,
             Err(error) => failure = Some(format!("{}: {error}", files::name(file))),
         }
@@ -110,7 +110,7 @@ pub fn drain(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns shell commands that export the variables which `pg_ctlcluster` gives the server.
-fn environment(cluster: &Cluster) -> String {
+fn environment(cluster: &PgCluster) -> String {
     let text = files::read_text(cluster.etc.join("environment")).unwrap_or_default();
     let variables = text.lines().filter_map(assignment).chain([("PGDATA", cluster.data.path().display().to_string())]);
     variables.map(|(name, value)| format!("export {name}='{}'\n", value.replace('\'', r"'\''"))).collect()

@@ -2,16 +2,16 @@
 //!
 //! The backup is staged beside the old data, which stay until it is complete if there is room for both.
 
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::error::{Error, Result};
-use super::peer::Peer;
+use super::peer::PeerServer;
 use super::server;
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
 use crate::plan::OldData;
-use crate::protocol::{self, Bytes, Progress};
-use crate::store::Mark;
+use crate::protocol::{self, Bytes, StepProgress};
+use crate::store::DataMarker;
 use serde::Deserialize;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -34,8 +34,8 @@ struct Tablespace {
 }
 
 /// Runs `pg_basebackup` or `pg_rewind`, and reports its progress.
-pub fn transfer(program: Program, step: &'static str) -> Result<()> {
-    let mut progress = Progress::new(step);
+pub fn transfer(program: ExternalProgram, step: &'static str) -> Result<()> {
+    let mut progress = StepProgress::new(step);
     let mut cause = None;
     let result = program.arg("--progress").timeout(STALL_TIMEOUT).each_line(|line| match percentage(line) {
         Some(detail) => progress.update(&detail),
@@ -53,13 +53,13 @@ fn percentage(line: &str) -> Option<String> {
 
 /// A base backup in its staging directories, which are removed when this is dropped.
 pub struct Backup<'a> {
-    cluster: &'a Cluster,
+    cluster: &'a PgCluster,
     tablespaces: Vec<Tablespace>,
     fate: OldData,
 }
 
 impl<'a> Backup<'a> {
-    pub fn take(cluster: &'a Cluster, peer: &Peer, fate: OldData) -> Result<Backup<'a>> {
+    pub fn take(cluster: &'a PgCluster, peer: &PeerServer, fate: OldData) -> Result<Backup<'a>> {
         let tablespaces = peer.session.rows(&format!(
             "SELECT oid::text, location, 'PG_{}_' || catalog_version_no AS subdirectory
              FROM pg_tablespace, pg_tablespace_location(oid) location, pg_control_system() WHERE location LIKE '/%'",
@@ -119,7 +119,7 @@ impl<'a> Backup<'a> {
         Ok(())
     }
 
-    fn check_room(&self, peer: &Peer) -> Result<()> {
+    fn check_room(&self, peer: &PeerServer) -> Result<()> {
         let parent = files::parent(self.cluster.data.path());
         let mut parts = vec![(parent, size_on_peer(peer, "base")? + WAL_RESERVE)];
         for Tablespace { oid, location, subdirectory } in &self.tablespaces {
@@ -138,7 +138,7 @@ impl<'a> Backup<'a> {
 
     /// Returns whether discarding the old data would free that number of bytes.
     fn frees(&self, bytes: u64) -> bool {
-        let usage = Program::unprivileged("du").args(["-sL", "-B1"]).arg(self.cluster.data.path()).output();
+        let usage = ExternalProgram::unprivileged("du").args(["-sL", "-B1"]).arg(self.cluster.data.path()).output();
         usage
             .ok()
             .and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
@@ -200,8 +200,8 @@ impl<'a> Backup<'a> {
             files::remove(&data.join("pg_wal"))?;
             files::rename(&self.wal_link(), &data.join("pg_wal"))?;
         }
-        data.set(Mark::Replica)?;
-        data.clear(&[Mark::Origin, Mark::RebuildRequested, Mark::Incomplete])?;
+        data.set(DataMarker::Replica)?;
+        data.clear(&[DataMarker::Origin, DataMarker::RebuildRequested, DataMarker::Incomplete])?;
         Ok(aside)
     }
 }
@@ -219,7 +219,7 @@ fn is_wal_file(name: &str) -> bool {
 }
 
 /// Adds up a directory of databases. `pg_database_size` would need the privilege to connect to each of them.
-fn size_on_peer(peer: &Peer, directory: &str) -> Result<u64> {
+fn size_on_peer(peer: &PeerServer, directory: &str) -> Result<u64> {
     let directory = postgres_protocol::escape::escape_literal(directory);
     peer.session.value(&format!(
         "SELECT coalesce(sum((pg_stat_file(path || '/' || file, true)).size), 0) FROM

@@ -1,12 +1,12 @@
 //! Finds a cluster in Debian's layout, and names its files.
 
-use super::conf::Configuration;
+use super::conf::PgConfiguration;
 use super::error::{Error, Result};
 use crate::account::{Account, as_root};
-use crate::command::{self, Program};
+use crate::command::{self, ExternalProgram};
 use crate::files;
-use crate::store::{Mark, Store};
-use crate::unit::Unit;
+use crate::store::{DataDirectory, DataMarker};
+use crate::unit::DatabaseUnit;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -14,10 +14,10 @@ const ROOT: &str = "/etc/postgresql";
 const SETTINGS: &str = "conf.d/systole.conf";
 
 #[derive(Debug)]
-pub struct Cluster {
+pub struct PgCluster {
     pub version: u32,
     pub etc: PathBuf,
-    pub data: Store,
+    pub data: DataDirectory,
 }
 
 /// Joins the version and the name of the cluster that is configured in `etc`.
@@ -50,16 +50,16 @@ fn choose() -> Result<PathBuf> {
     }
 }
 
-impl Cluster {
-    pub fn find(name: Option<&str>) -> Result<Cluster> {
+impl PgCluster {
+    pub fn find(name: Option<&str>) -> Result<PgCluster> {
         let etc = name.map_or_else(choose, |name| Ok(Path::new(ROOT).join(name)))?;
         let main = etc.join("postgresql.conf");
         let version = files::name(files::parent(&etc)).split('.').next().and_then(|major| major.parse().ok());
         let version =
             version.filter(|_| main.exists() || is_set_up(&etc)).ok_or_else(|| Error::NoCluster(etc.clone()))?;
-        let configuration = Configuration::read(std::slice::from_ref(&main), None);
+        let configuration = PgConfiguration::read(std::slice::from_ref(&main), None);
         let data = configuration.get("data_directory").map(Path::new).filter(|path| path.is_absolute());
-        Ok(Cluster { version, etc, data: Store::new(data.ok_or(Error::NoDataDirectory(main))?) })
+        Ok(PgCluster { version, etc, data: DataDirectory::new(data.ok_or(Error::NoDataDirectory(main))?) })
     }
 
     pub fn assume_owner(&self) -> Result<()> {
@@ -78,11 +78,11 @@ impl Cluster {
     }
 
     pub fn has_complete_data(&self) -> bool {
-        self.data.join("PG_VERSION").exists() && !self.data.has(Mark::Incomplete)
+        self.data.join("PG_VERSION").exists() && !self.data.has(DataMarker::Incomplete)
     }
 
-    pub fn unit(&self) -> Option<Unit> {
-        Unit::named(format!("postgresql@{}.service", label(&self.etc, '-')))
+    pub fn unit(&self) -> Option<DatabaseUnit> {
+        DatabaseUnit::named(format!("postgresql@{}.service", label(&self.etc, '-')))
     }
 
     pub fn is_being_upgraded(&self) -> bool {
@@ -94,8 +94,8 @@ impl Cluster {
         format!("/usr/lib/postgresql/{}/bin/{name}", self.version).into()
     }
 
-    pub fn program(&self, name: &str) -> Program {
-        Program::unprivileged(self.program_path(name))
+    pub fn program(&self, name: &str) -> ExternalProgram {
+        ExternalProgram::unprivileged(self.program_path(name))
     }
 
     pub fn start_job(&self, verb: &str) -> Result<()> {
@@ -146,8 +146,8 @@ impl Cluster {
         Ok(as_root(|| files::lock(&self.runtime_file("lock")))?)
     }
 
-    pub fn configuration(&self) -> Configuration {
-        Configuration::read(&[self.etc.join("postgresql.conf"), self.auto_file()], None)
+    pub fn configuration(&self) -> PgConfiguration {
+        PgConfiguration::read(&[self.etc.join("postgresql.conf"), self.auto_file()], None)
     }
 
     /// Asks the server program which value a start would use. Fails if it rejects the configuration.

@@ -1,27 +1,27 @@
 //! Compares the local WAL with the primary's: by identity, by timeline history and by content.
 
 use super::audit;
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::Result;
-use super::peer::Peer;
-use super::session::Session;
-use super::wal::{History, Lsn, Wal};
+use super::peer::PeerServer;
+use super::session::SqlSession;
+use super::wal::{Lsn, TimelineHistory, Wal};
 use crate::error::SystemError;
-use crate::plan::Relation;
+use crate::plan::LogRelation;
 
 #[derive(Debug)]
-pub struct Comparison {
-    pub relation: Relation,
+pub struct WalComparison {
+    pub relation: LogRelation,
     /// The end of the WAL that both nodes have.
     pub common: Lsn,
     /// The end of the local WAL.
     pub end: Lsn,
-    pub history: History,
+    pub history: TimelineHistory,
 }
 
 /// Hashes the WAL segment that contains `end`, up to there, once for each timeline that has it, oldest first.
-pub fn digests(session: &Session, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
+pub fn digests(session: &SqlSession, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
     let (suffix, length) = (wal.segment_suffix(end.previous()), end.previous().0 % wal.segment_size + 1);
     session.value(&format!(
         "array_remove(ARRAY(SELECT encode(sha256(pg_read_binary_file('pg_wal/' || name, 0, {length}, true)), 'hex')
@@ -29,11 +29,11 @@ pub fn digests(session: &Session, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
     ))
 }
 
-impl Comparison {
-    pub fn make(local: &Session, control: &Control, end: Lsn, peer: &Peer) -> Result<Comparison> {
+impl WalComparison {
+    pub fn make(local: &SqlSession, control: &ControlFile, end: Lsn, peer: &PeerServer) -> Result<WalComparison> {
         let history = control.wal.history(end)?;
         if control.identity != peer.identity {
-            return Ok(Comparison { relation: Relation::Unrelated, common: Lsn(0), end, history });
+            return Ok(WalComparison { relation: LogRelation::Unrelated, common: Lsn(0), end, history });
         }
         let mut common = history.common_end(&peer.history()?);
         // Nodes that were promoted independently can use the same number for different timelines. Neither streaming nor
@@ -41,22 +41,22 @@ impl Comparison {
         let ours = digests(local, &control.wal, common)?.pop();
         let theirs = digests(&peer.session, &control.wal, common)?;
         let relation = match ours.filter(|_| !theirs.is_empty()).map(|ours| theirs.contains(&ours)) {
-            Some(true) if common == end => Relation::Prefix,
-            Some(true) => Relation::Diverged { rewindable: true },
-            None if common == end => Relation::OutOfReach,
-            None => Relation::Diverged { rewindable: false },
+            Some(true) if common == end => LogRelation::Prefix,
+            Some(true) => LogRelation::Diverged { rewindable: true },
+            None if common == end => LogRelation::OutOfReach,
+            None => LogRelation::Diverged { rewindable: false },
             Some(false) => {
                 common = history.switch_before(common);
-                Relation::Diverged { rewindable: false }
+                LogRelation::Diverged { rewindable: false }
             }
         };
-        Ok(Comparison { relation, common, end, history })
+        Ok(WalComparison { relation, common, end, history })
     }
 
     /// Returns whether the local tail has commits that did not wait for the replica. Each session can have at most one
     /// waiting commit.
-    pub fn has_unwaited_commits(&self, cluster: &Cluster, local: &Session, wal: &Wal) -> Result<bool> {
-        if !matches!(self.relation, Relation::Diverged { .. }) {
+    pub fn has_unwaited_commits(&self, cluster: &PgCluster, local: &SqlSession, wal: &Wal) -> Result<bool> {
+        if !matches!(self.relation, LogRelation::Diverged { .. }) {
             return Ok(false);
         }
         if wal.segment_at(self.common).is_err() {
@@ -68,7 +68,7 @@ impl Comparison {
         Ok(commits > sessions || commits > 0 && audit::has_asynchronous_default(cluster, local)?)
     }
 
-    fn count_commits(&self, cluster: &Cluster, wal: &Wal) -> Result<u64> {
+    fn count_commits(&self, cluster: &PgCluster, wal: &Wal) -> Result<u64> {
         let (mut commits, mut start) = (0, self.common);
         for (timeline, end) in self.history.0.iter().filter(|(_, end)| *end > self.common) {
             let range = [format!("--timeline={timeline}"), format!("--start={start}"), format!("--end={end}")];

@@ -13,12 +13,12 @@ pub use syntax::{assignment, quote};
 const DISABLED: &str = "# disabled by Systole: ";
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Place {
+pub struct ConfLocation {
     pub file: PathBuf,
     pub line: usize,
 }
 
-impl Place {
+impl ConfLocation {
     /// Comments the line out.
     pub fn disable(&self) -> crate::error::Result<()> {
         files::edit_lines(&self.file, |lines| {
@@ -29,38 +29,38 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for ConfLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.file.display(), self.line)
     }
 }
 
 #[derive(Debug, Clone)]
-pub struct Entry {
+pub struct ConfEntry {
     pub name: String,
     pub value: String,
-    pub place: Place,
+    pub place: ConfLocation,
 }
 
 #[derive(Debug, Default)]
-pub struct Configuration {
-    pub entries: Vec<Entry>,
-    pub disabled: Vec<Place>,
+pub struct PgConfiguration {
+    pub entries: Vec<ConfEntry>,
+    pub disabled: Vec<ConfLocation>,
     /// A planned file, which is read from memory as if it were already on disk.
     planned: Option<(PathBuf, String)>,
     /// The chain of files being read, to break a cycle of includes.
     open: Vec<PathBuf>,
 }
 
-impl Configuration {
-    pub fn read(roots: &[PathBuf], planned: Option<(PathBuf, String)>) -> Configuration {
-        let mut configuration = Configuration { planned, ..Configuration::default() };
+impl PgConfiguration {
+    pub fn read(roots: &[PathBuf], planned: Option<(PathBuf, String)>) -> PgConfiguration {
+        let mut configuration = PgConfiguration { planned, ..PgConfiguration::default() };
         roots.iter().for_each(|root| configuration.include(root));
         configuration
     }
 
     /// Returns the assignment that wins.
-    pub fn entry(&self, name: &str) -> Option<&Entry> {
+    pub fn entry(&self, name: &str) -> Option<&ConfEntry> {
         self.entries.iter().rfind(|entry| entry.name == name)
     }
 
@@ -83,7 +83,7 @@ impl Configuration {
         };
         self.open.push(canonical);
         for (line, text) in (1..).zip(text.lines()) {
-            let place = || Place { file: file.to_owned(), line };
+            let place = || ConfLocation { file: file.to_owned(), line };
             if text.starts_with(DISABLED) {
                 self.disabled.push(place());
             }
@@ -91,7 +91,7 @@ impl Configuration {
             match name.to_ascii_lowercase().as_str() {
                 "include" | "include_if_exists" => self.include(&files::parent(file).join(value)),
                 "include_dir" => self.include_directory(&files::parent(file).join(value)),
-                name => self.entries.push(Entry { name: name.to_owned(), value, place: place() }),
+                name => self.entries.push(ConfEntry { name: name.to_owned(), value, place: place() }),
             }
         }
         self.open.pop();
@@ -158,7 +158,7 @@ mod tests {
         ] {
             std::fs::write(path(name), text).unwrap();
         }
-        let read = || Configuration::read(&[path("main")], Some((path("conf.d/m.conf"), "port = 3".to_owned())));
+        let read = || PgConfiguration::read(&[path("main")], Some((path("conf.d/m.conf"), "port = 3".to_owned())));
         assert_eq!(read().entries.iter().map(|entry| &*entry.value).collect::<String>(), "12345");
         let last = read().entry("port").unwrap().place.clone();
         last.disable().unwrap();

@@ -1,7 +1,7 @@
 //! The control file, which describes a cluster without a connection to it.
 
-use super::cluster::Cluster;
-use super::conf::Configuration;
+use super::cluster::PgCluster;
+use super::conf::PgConfiguration;
 use super::error::{Error, Result};
 use super::wal::{Lsn, Wal};
 
@@ -15,7 +15,7 @@ const LIMITS: [(&str, &str, u64); 5] = [
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limit {
+pub struct StandbyLimit {
     pub name: &'static str,
     /// The value on the primary that wrote the WAL.
     pub required: u64,
@@ -23,24 +23,24 @@ pub struct Limit {
 }
 
 #[derive(Debug)]
-pub struct Control {
+pub struct ControlFile {
     pub identity: String,
     /// The server was out of recovery when it last wrote the file.
     pub in_production: bool,
     /// The position at which recovery from the last checkpoint begins.
     pub redo: Lsn,
-    pub limits: Vec<Limit>,
+    pub limits: Vec<StandbyLimit>,
     pub wal: Wal,
 }
 
-impl Control {
-    pub fn read(cluster: &Cluster) -> Result<Control> {
+impl ControlFile {
+    pub fn read(cluster: &PgCluster) -> Result<ControlFile> {
         let text = cluster.program("pg_controldata").arg(cluster.data.path()).output()?;
         let number = |label| field(&text, label, |value| value.parse::<u64>().ok());
-        let limits = LIMITS.map(|(name, label, default)| Ok(Limit { name, required: number(label)?, default }));
+        let limits = LIMITS.map(|(name, label, default)| Ok(StandbyLimit { name, required: number(label)?, default }));
         let valid_size = |value: &str| value.parse().ok().filter(|size| (1 << 20..=1 << 30).contains(size));
         let segment_size = field(&text, "Bytes per WAL segment", valid_size)?;
-        Ok(Control {
+        Ok(ControlFile {
             identity: number("Database system identifier")?.to_string(),
             in_production: field(&text, "Database cluster state", |state| Some(state == "in production"))?,
             redo: field(&text, "Latest checkpoint's REDO location", Lsn::parse)?,
@@ -50,8 +50,9 @@ impl Control {
     }
 
     /// Returns the limits that are configured too low for a hot standby.
-    pub fn lowered_limits(&self, configuration: &Configuration) -> Vec<Limit> {
-        let is_lowered = |limit: &Limit| configuration.number(limit.name).unwrap_or(limit.default) < limit.required;
+    pub fn lowered_limits(&self, configuration: &PgConfiguration) -> Vec<StandbyLimit> {
+        let is_lowered =
+            |limit: &StandbyLimit| configuration.number(limit.name).unwrap_or(limit.default) < limit.required;
         self.limits.iter().copied().filter(is_lowered).collect()
     }
 }

@@ -1,11 +1,11 @@
 //! Everything that `status`, `check` and `setup` can report about a cluster, with its severity and its fix.
 
-use super::conf::Place;
-use crate::protocol::{self, Severity};
+use super::conf::ConfLocation;
+use crate::protocol::{self, DriverSeverity};
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Finding {
+pub enum PgFinding {
     #[error("a recovery target will stop replay. Remove the recovery_target setting and restart PostgreSQL.")]
     RecoveryTarget,
     #[error("replay is paused. Run SELECT pg_wal_replay_resume() on the replica.")]
@@ -42,9 +42,9 @@ pub enum Finding {
     #[error("{0} makes PostgreSQL ignore corrupt data. Set it to off.")]
     HidesDamage(String),
     #[error("{name} conflicts with the replication. Remove it from {place}.")]
-    Conflict { name: String, place: Place },
+    Conflict { name: String, place: ConfLocation },
     #[error("PostgreSQL rejects {place} and could not restart: {error}. Fix that line.")]
-    InvalidLine { place: Place, error: String },
+    InvalidLine { place: ConfLocation, error: String },
     #[error("replication needs {0}. Change that setting.")]
     Requires(&'static str),
     #[error(
@@ -105,7 +105,7 @@ pub enum Finding {
     #[error("{0} is being lowered. Restart PostgreSQL on the primary first, then on the replica.")]
     LimitLowered(&'static str),
     #[error("Systole commented out {0}, which blocked a change of role. Fix or delete that line.")]
-    DisabledLine(Place),
+    DisabledLine(ConfLocation),
     #[error("all connection slots are taken. Shrink the clients' pools, or raise max_connections.")]
     ConnectionsFull,
 
@@ -139,27 +139,27 @@ pub enum Finding {
     RoleTaken,
 }
 
-impl protocol::Finding for Finding {
-    fn severity(&self) -> Severity {
+impl protocol::Finding for PgFinding {
+    fn severity(&self) -> DriverSeverity {
         match self {
-            Finding::RecoveryTarget
-            | Finding::ReplayPaused
-            | Finding::ReplayDelayed
-            | Finding::ReplayBlocked
-            | Finding::ReplayLag(_)
-            | Finding::LimitTooLow { .. }
-            | Finding::DiskFull(_)
-            | Finding::PeerLockedOut
-            | Finding::MissingExtension { .. }
-            | Finding::DatabaseUnusable { .. }
-            | Finding::ReadOnlyByDefault
-            | Finding::NotListening => Severity::Blocker,
-            Finding::LocalSlot(_)
-            | Finding::PendingRestart(_)
-            | Finding::LimitLowered(_)
-            | Finding::DisabledLine(_)
-            | Finding::ConnectionsFull => Severity::Note,
-            _ => Severity::Risk,
+            PgFinding::RecoveryTarget
+            | PgFinding::ReplayPaused
+            | PgFinding::ReplayDelayed
+            | PgFinding::ReplayBlocked
+            | PgFinding::ReplayLag(_)
+            | PgFinding::LimitTooLow { .. }
+            | PgFinding::DiskFull(_)
+            | PgFinding::PeerLockedOut
+            | PgFinding::MissingExtension { .. }
+            | PgFinding::DatabaseUnusable { .. }
+            | PgFinding::ReadOnlyByDefault
+            | PgFinding::NotListening => DriverSeverity::Blocker,
+            PgFinding::LocalSlot(_)
+            | PgFinding::PendingRestart(_)
+            | PgFinding::LimitLowered(_)
+            | PgFinding::DisabledLine(_)
+            | PgFinding::ConnectionsFull => DriverSeverity::Note,
+            _ => DriverSeverity::Risk,
         }
     }
 }

@@ -1,17 +1,17 @@
 //! The verbs that report: `status`, `fit` and `check`.
 
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::{Error, Result};
-use super::finding::Finding;
-use super::observation::{Assessment, Observation};
-use super::process::{self, Phase};
-use super::role::Role;
-use super::session::{PROMPT, Session};
+use super::finding::PgFinding;
+use super::observation::{Assessment, ReplicationObservation};
+use super::process::{self, PostmasterPhase};
+use super::role::ServerRole;
+use super::session::{PROMPT, SqlSession};
 use super::settings::{self, STANDBY_NAMES};
 use super::{archive, audit, preflight, primary, replay, server, watermark};
-use crate::protocol::{Report, Request, SyncState};
-use crate::store::Mark;
+use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
+use crate::store::DataMarker;
 use crate::wait;
 use std::time::{Duration, Instant};
 use tokio_postgres::error::SqlState;
@@ -22,21 +22,23 @@ const POLL: Duration = Duration::from_millis(50);
 /// The polling interval when each query has to start a process.
 const SLOW_POLL: Duration = Duration::from_millis(500);
 
-pub fn is_primary(cluster: &Cluster) -> Result<bool> {
+pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
     if primary::is_origin(cluster) || !primary::may_be_primary(cluster) {
         return Ok(false);
     }
     watermark::verify_identity(cluster)?;
-    let answer = Session::local(cluster, PROMPT).and_then(|session| session.value("NOT pg_is_in_recovery()"));
+    let answer = SqlSession::local(cluster, PROMPT).and_then(|session| session.value("NOT pg_is_in_recovery()"));
     let error = match answer {
         Ok(_) | Err(Error::Silent(_)) => return answer,
         Err(error) => error,
     };
     match process::phase(cluster) {
-        Some(Phase::Starting | Phase::ClosedStandby) if cluster.standby_signal().exists() => Ok(false),
-        Some(Phase::Ready) if is_recovering(&error) => Err(error),
+        Some(PostmasterPhase::Starting | PostmasterPhase::ClosedStandby) if cluster.standby_signal().exists() => {
+            Ok(false)
+        }
+        Some(PostmasterPhase::Ready) if is_recovering(&error) => Err(error),
         // A server that refuses our connection is still alive and serving its existing clients.
-        Some(Phase::Ready) => primary::is_in_production(cluster),
+        Some(PostmasterPhase::Ready) => primary::is_in_production(cluster),
         _ if wait::within(Duration::from_secs(1), || process::all(cluster).is_empty()) => Ok(false),
         None => Err(Error::Orphans),
         Some(_) => Err(Error::NotReady),
@@ -48,17 +50,21 @@ fn is_recovering(error: &Error) -> bool {
     matches!(error, Error::Server { code: SqlState::CANNOT_CONNECT_NOW, .. })
 }
 
-pub fn fit(cluster: &Cluster, request: &Request, report: &mut Report<Finding>) -> Result<SyncState> {
-    Role::reserve(cluster);
+pub fn fit(
+    cluster: &PgCluster,
+    request: &VerbEnvironment,
+    report: &mut DriverReport<PgFinding>,
+) -> Result<DriverSyncState> {
+    ServerRole::reserve(cluster);
     report.set_aside = cluster.data.preserved();
     report.is_origin = primary::is_origin(cluster);
     if !cluster.has_complete_data() {
         return Err(Error::Incomplete);
     }
-    report.is_follower = cluster.data.has(Mark::Replica);
-    let control = Control::read(cluster)?;
+    report.is_follower = cluster.data.has(DataMarker::Replica);
+    let control = ControlFile::read(cluster)?;
     report.identity = Some(control.identity.clone());
-    if process::phase(cluster).is_none() && Role::read(cluster).is_none() && cluster.standby_signal().exists() {
+    if process::phase(cluster).is_none() && ServerRole::read(cluster).is_none() && cluster.standby_signal().exists() {
         server::open_for_comparison(cluster, &control)?;
     }
     // One session can be terminated while the server is healthy.
@@ -74,13 +80,13 @@ pub fn fit(cluster: &Cluster, request: &Request, report: &mut Report<Finding>) -
         Ok(watched) => watched,
         Err(error) => return without_session(cluster, error, report),
     };
-    report.is_primary = matches!(observation, Observation::Primary(_));
-    if let Observation::Replica(replica) = &observation {
+    report.is_primary = matches!(observation, ReplicationObservation::Primary(_));
+    if let ReplicationObservation::Replica(replica) = &observation {
         match replica.final_position() {
             Some(_) if replay::verify(&control, replica).is_err() => {}
             Some(end) => report.position = Some((control.wal.segment_at(end.previous())?.timeline, end.0)),
             // Earlier releases set no mark.
-            None if replica.receiver.is_some() => cluster.data.set(Mark::Replica)?,
+            None if replica.receiver.is_some() => cluster.data.set(DataMarker::Replica)?,
             None if assessment.finding.is_none() => report.step = Some("replaying WAL"),
             None => {}
         }
@@ -89,70 +95,75 @@ pub fn fit(cluster: &Cluster, request: &Request, report: &mut Report<Finding>) -
     if let Err(error) = archive::resume(cluster) {
         crate::protocol::print(error);
     }
-    Ok(if report.is_origin { SyncState::Disconnected } else { assessment.state })
+    Ok(if report.is_origin { DriverSyncState::Disconnected } else { assessment.state })
 }
 
-fn without_session(cluster: &Cluster, error: Error, report: &mut Report<Finding>) -> Result<SyncState> {
+fn without_session(cluster: &PgCluster, error: Error, report: &mut DriverReport<PgFinding>) -> Result<DriverSyncState> {
     match process::phase(cluster) {
         None => Err(Error::NotRunning),
-        Some(Phase::Ready) if matches!(error, Error::Silent(_)) || is_recovering(&error) => Err(error),
-        Some(Phase::Ready) => {
+        Some(PostmasterPhase::Ready) if matches!(error, Error::Silent(_)) || is_recovering(&error) => Err(error),
+        Some(PostmasterPhase::Ready) => {
             report.findings.push(match error {
-                Error::LoginBlocked => Finding::LoginBlocked,
-                error => Finding::CannotQuery(error.to_string()),
+                Error::LoginBlocked => PgFinding::LoginBlocked,
+                error => PgFinding::CannotQuery(error.to_string()),
             });
             // Do not report the replica as stale without evidence: it is needed most when the primary is broken.
             let is_in_sync = primary::has_stayed_synchronous(cluster) && process::streams_only_to_peer(cluster);
-            Ok(if is_in_sync { SyncState::InSync } else { SyncState::Disconnected })
+            Ok(if is_in_sync { DriverSyncState::InSync } else { DriverSyncState::Disconnected })
         }
         Some(phase) => {
-            report.step = (phase == Phase::Starting).then_some("recovery");
+            report.step = (phase == PostmasterPhase::Starting).then_some("recovery");
             Err(Error::NotReady)
         }
     }
 }
 
-fn is_standalone(cluster: &Cluster) -> bool {
-    (primary::is_origin(cluster) || matches!(Role::read(cluster), Some(Role::Standalone { .. })))
+fn is_standalone(cluster: &PgCluster) -> bool {
+    (primary::is_origin(cluster) || matches!(ServerRole::read(cluster), Some(ServerRole::Standalone { .. })))
         && !settings::conflicts(cluster, &cluster.configuration()).iter().any(|entry| entry.name == STANDBY_NAMES)
 }
 
 /// Observes once, or with `linger` until an in-sync pair changes.
-fn watch(cluster: &Cluster, linger: bool) -> Result<(Session, Observation, Assessment)> {
+fn watch(cluster: &PgCluster, linger: bool) -> Result<(SqlSession, ReplicationObservation, Assessment)> {
     let started = Instant::now();
-    let session = Session::local(cluster, PROMPT)?;
+    let session = SqlSession::local(cluster, PROMPT)?;
     let standalone = is_standalone(cluster);
-    let mut observation = Observation::take(&session)?;
+    let mut observation = ReplicationObservation::take(&session)?;
     let first = observation.assess(standalone);
     loop {
         let assessment = observation.assess(standalone);
-        if let (Observation::Primary(primary), SyncState::InSync) = (&observation, assessment.state) {
+        if let (ReplicationObservation::Primary(primary), DriverSyncState::InSync) = (&observation, assessment.state) {
             watermark::raise(cluster, primary.flushed);
         }
-        if !linger || assessment != first || first.state != SyncState::InSync || started.elapsed() >= WATCH {
+        if !linger || assessment != first || first.state != DriverSyncState::InSync || started.elapsed() >= WATCH {
             return Ok((session, observation, assessment));
         }
         std::thread::sleep(if session.is_fallback() { SLOW_POLL } else { POLL });
-        observation = Observation::take(&session)?;
+        observation = ReplicationObservation::take(&session)?;
     }
 }
 
-fn findings(cluster: &Cluster, request: &Request, session: &Session, observation: &Observation) -> Vec<Finding> {
+fn findings(
+    cluster: &PgCluster,
+    request: &VerbEnvironment,
+    session: &SqlSession,
+    observation: &ReplicationObservation,
+) -> Vec<PgFinding> {
     let mut findings = Vec::from_iter(observation.assess(is_standalone(cluster)).finding);
     match audit::audit(cluster, request, session, observation) {
         Ok(audited) => findings.extend(audited),
-        Err(error) => findings.push(Finding::CannotQuery(error.to_string())),
+        Err(error) => findings.push(PgFinding::CannotQuery(error.to_string())),
     }
     // The paused replay is only a symptom, and resuming it would shut the server down.
-    if findings.iter().any(|finding| matches!(finding, Finding::LimitTooLow { .. })) {
-        findings.retain(|finding| *finding != Finding::ReplayPaused);
+    if findings.iter().any(|finding| matches!(finding, PgFinding::LimitTooLow { .. })) {
+        findings.retain(|finding| *finding != PgFinding::ReplayPaused);
     }
     findings
 }
 
-pub fn check(cluster: &Cluster, request: &Request) -> Result<Vec<Finding>> {
+pub fn check(cluster: &PgCluster, request: &VerbEnvironment) -> Result<Vec<PgFinding>> {
     if !cluster.is_set_up() {
-        return Ok([vec![Finding::NotSetUp(cluster.id())], preflight::files(cluster, request.is_home)].concat());
+        return Ok([vec![PgFinding::NotSetUp(cluster.id())], preflight::files(cluster, request.is_home)].concat());
     }
     audit::forget_peer(cluster)?;
     Ok(match watch(cluster, false) {
@@ -162,8 +173,8 @@ pub fn check(cluster: &Cluster, request: &Request) -> Result<Vec<Finding>> {
             let mut findings = settings::review(cluster, &configuration);
             findings.extend(audit::durability_in_files(&configuration));
             findings.extend(preflight::syntax(cluster));
-            if process::phase(cluster) == Some(Phase::Ready) {
-                findings.push(Finding::CannotQuery(error.to_string()));
+            if process::phase(cluster) == Some(PostmasterPhase::Ready) {
+                findings.push(PgFinding::CannotQuery(error.to_string()));
             }
             findings
         }

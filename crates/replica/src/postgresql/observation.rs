@@ -1,11 +1,11 @@
 //! One observation of the replication, taken from the server, and the pure decisions that follow from it.
 
 use super::error::Result;
-use super::finding::Finding;
-use super::session::Session;
+use super::finding::PgFinding;
+use super::session::SqlSession;
 use super::settings::SYNCHRONOUS;
 use super::wal::Lsn;
-use crate::protocol::{Bytes, SyncState};
+use crate::protocol::{Bytes, DriverSyncState};
 use serde::Deserialize;
 
 /// Replaying more than this would delay a promotion by seconds.
@@ -30,7 +30,7 @@ const QUERY: &str = "CASE WHEN pg_is_in_recovery() THEN (SELECT jsonb_build_obje
             WHERE lower(application_name) = 'systole' AND flush_lsn IS NOT NULL) s) AS senders) p) END";
 
 #[derive(Debug, Clone, Deserialize)]
-pub enum Observation {
+pub enum ReplicationObservation {
     Primary(PrimaryState),
     Replica(ReplicaState),
 }
@@ -41,11 +41,11 @@ pub struct PrimaryState {
     pub standby_names: String,
     /// The position from which every commit has waited for the replica.
     pub synchronous_since: Option<Lsn>,
-    senders: Vec<Sender>,
+    senders: Vec<WalSender>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
-struct Sender {
+struct WalSender {
     host: Option<String>,
     flushed: Lsn,
     synchronous: bool,
@@ -53,7 +53,7 @@ struct Sender {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct ReplicaState {
-    pub receiver: Option<Receiver>,
+    pub receiver: Option<WalReceiver>,
     pub wait: Option<ReplayWait>,
     /// `None` if the server has not streamed since it started.
     pub received: Option<Lsn>,
@@ -64,7 +64,7 @@ pub struct ReplicaState {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct Receiver {
+pub struct WalReceiver {
     pid: u32,
     host: Option<String>,
 }
@@ -81,20 +81,20 @@ pub enum ReplayWait {
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assessment {
-    pub state: SyncState,
-    pub finding: Option<Finding>,
+    pub state: DriverSyncState,
+    pub finding: Option<PgFinding>,
 }
 
-impl Observation {
-    pub fn take(session: &Session) -> Result<Observation> {
+impl ReplicationObservation {
+    pub fn take(session: &SqlSession) -> Result<ReplicationObservation> {
         session.value(QUERY)
     }
 
     /// Returns the address of the other end of the replication.
     pub fn peer_host(&self) -> Option<&str> {
         match self {
-            Observation::Primary(primary) => primary.senders.first()?.host.as_deref(),
-            Observation::Replica(replica) => replica.receiver.as_ref()?.host.as_deref(),
+            ReplicationObservation::Primary(primary) => primary.senders.first()?.host.as_deref(),
+            ReplicationObservation::Replica(replica) => replica.receiver.as_ref()?.host.as_deref(),
         }
     }
 
@@ -102,13 +102,13 @@ impl Observation {
     /// off, and could switch it on again.
     pub fn assess(&self, standalone: bool) -> Assessment {
         match self {
-            Observation::Primary(primary) => match primary.broken_guarantee(standalone) {
+            ReplicationObservation::Primary(primary) => match primary.broken_guarantee(standalone) {
                 // The daemon answers this by recording the replica as stale.
-                Some(finding) => Assessment { state: SyncState::Disconnected, finding: Some(finding) },
+                Some(finding) => Assessment { state: DriverSyncState::Disconnected, finding: Some(finding) },
                 None => Assessment { state: primary.sync_state(), finding: None },
             },
-            Observation::Replica(replica) => Assessment {
-                state: if replica.receiver.is_some() { SyncState::InSync } else { SyncState::Disconnected },
+            ReplicationObservation::Replica(replica) => Assessment {
+                state: if replica.receiver.is_some() { DriverSyncState::InSync } else { DriverSyncState::Disconnected },
                 finding: replica.blocker(),
             },
         }
@@ -116,23 +116,23 @@ impl Observation {
 }
 
 impl PrimaryState {
-    fn broken_guarantee(&self, standalone: bool) -> Option<Finding> {
+    fn broken_guarantee(&self, standalone: bool) -> Option<PgFinding> {
         let as_requested = self.standby_names == SYNCHRONOUS || standalone && self.standby_names.is_empty();
         if !as_requested {
-            return Some(Finding::NotSynchronous);
+            return Some(PgFinding::NotSynchronous);
         }
         let first = self.senders.first()?;
-        self.senders.iter().any(|sender| sender.host != first.host).then_some(Finding::SeveralReplicas)
+        self.senders.iter().any(|sender| sender.host != first.host).then_some(PgFinding::SeveralReplicas)
     }
 
-    fn sync_state(&self) -> SyncState {
+    fn sync_state(&self) -> DriverSyncState {
         let Some(sender) = self.senders.iter().max_by_key(|sender| sender.flushed) else {
-            return SyncState::Disconnected;
+            return DriverSyncState::Disconnected;
         };
         if sender.synchronous && self.synchronous_since.is_some_and(|since| sender.flushed >= since) {
-            SyncState::InSync
+            DriverSyncState::InSync
         } else {
-            SyncState::Behind { bytes: self.flushed.bytes_after(sender.flushed) }
+            DriverSyncState::Behind { bytes: self.flushed.bytes_after(sender.flushed) }
         }
     }
 }
@@ -149,13 +149,13 @@ impl ReplicaState {
         (self.receiver.is_none() && is_exhausted).then_some(self.replayed)
     }
 
-    fn blocker(&self) -> Option<Finding> {
+    fn blocker(&self) -> Option<PgFinding> {
         match self.wait {
-            _ if self.has_target => Some(Finding::RecoveryTarget),
-            _ if self.paused => Some(Finding::ReplayPaused),
-            Some(ReplayWait::Delayed) => Some(Finding::ReplayDelayed),
-            Some(ReplayWait::Conflict) if !self.replayed_recently => Some(Finding::ReplayBlocked),
-            _ => (self.unreplayed() > MAX_REPLAY_LAG).then_some(Finding::ReplayLag(Bytes(MAX_REPLAY_LAG))),
+            _ if self.has_target => Some(PgFinding::RecoveryTarget),
+            _ if self.paused => Some(PgFinding::ReplayPaused),
+            Some(ReplayWait::Delayed) => Some(PgFinding::ReplayDelayed),
+            Some(ReplayWait::Conflict) if !self.replayed_recently => Some(PgFinding::ReplayBlocked),
+            _ => (self.unreplayed() > MAX_REPLAY_LAG).then_some(PgFinding::ReplayLag(Bytes(MAX_REPLAY_LAG))),
         }
     }
 }
@@ -163,13 +163,13 @@ impl ReplicaState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use SyncState::{Behind, Disconnected, InSync};
+    use DriverSyncState::{Behind, Disconnected, InSync};
 
     #[test]
     fn a_primary_is_in_sync_only_if_the_peer_has_every_commit_that_did_not_wait() {
-        let sender = |host: &str, at, synchronous| Sender { host: Some(host.into()), flushed: Lsn(at), synchronous };
+        let sender = |host: &str, at, synchronous| WalSender { host: Some(host.into()), flushed: Lsn(at), synchronous };
         let peer = |at| sender("peer", at, true);
-        let (overridden, several) = (Some(Finding::NotSynchronous), Some(Finding::SeveralReplicas));
+        let (overridden, several) = (Some(PgFinding::NotSynchronous), Some(PgFinding::SeveralReplicas));
         for (names, standalone, since, senders, state, finding) in [
             (SYNCHRONOUS, false, Some(50), vec![peer(50)], InSync, None),
             (SYNCHRONOUS, false, Some(50), vec![peer(10), peer(60)], InSync, None),
@@ -188,26 +188,26 @@ mod tests {
                 synchronous_since: since.map(Lsn),
                 senders,
             };
-            let observation = Observation::Primary(primary);
+            let observation = ReplicationObservation::Primary(primary);
             assert_eq!(observation.assess(standalone), Assessment { state, finding }, "{observation:?}");
         }
     }
 
     #[test]
     fn a_streaming_replica_names_what_would_hold_up_its_promotion() {
-        let healthy = || ReplicaState { receiver: Some(Receiver { pid: 1, host: None }), ..ReplicaState::default() };
+        let healthy = || ReplicaState { receiver: Some(WalReceiver { pid: 1, host: None }), ..ReplicaState::default() };
         let waiting = |wait| ReplicaState { wait: Some(wait), ..healthy() };
         for (replica, finding) in [
             (healthy(), None),
-            (ReplicaState { has_target: true, paused: true, ..healthy() }, Some(Finding::RecoveryTarget)),
-            (ReplicaState { paused: true, ..healthy() }, Some(Finding::ReplayPaused)),
-            (waiting(ReplayWait::Delayed), Some(Finding::ReplayDelayed)),
-            (waiting(ReplayWait::Conflict), Some(Finding::ReplayBlocked)),
+            (ReplicaState { has_target: true, paused: true, ..healthy() }, Some(PgFinding::RecoveryTarget)),
+            (ReplicaState { paused: true, ..healthy() }, Some(PgFinding::ReplayPaused)),
+            (waiting(ReplayWait::Delayed), Some(PgFinding::ReplayDelayed)),
+            (waiting(ReplayWait::Conflict), Some(PgFinding::ReplayBlocked)),
             (ReplicaState { replayed_recently: true, ..waiting(ReplayWait::Conflict) }, None),
-            (ReplicaState { received: Some(Lsn(1 << 30)), ..healthy() }, Some(Finding::ReplayLag(Bytes(256 << 20)))),
+            (ReplicaState { received: Some(Lsn(1 << 30)), ..healthy() }, Some(PgFinding::ReplayLag(Bytes(256 << 20)))),
         ] {
             assert_eq!(replica.final_position(), None);
-            assert_eq!(Observation::Replica(replica).assess(false), Assessment { state: InSync, finding });
+            assert_eq!(ReplicationObservation::Replica(replica).assess(false), Assessment { state: InSync, finding });
         }
     }
 

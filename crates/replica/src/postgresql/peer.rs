@@ -1,21 +1,21 @@
 //! Finds the peer's server among the addresses that the daemon offers, and connects to it as the role `systole`.
 
 use super::access;
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::Postmaster;
-use super::session::{self, PATIENT, PROMPT, Session};
-use super::wal::{History, Lsn};
-use crate::protocol::Request;
+use super::session::{self, PATIENT, PROMPT, SqlSession};
+use super::wal::{Lsn, TimelineHistory};
+use crate::protocol::VerbEnvironment;
 use serde::Deserialize;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use tokio_postgres::error::SqlState;
 
 const TIMELINE: &str = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 
-pub struct Peer {
+pub struct PeerServer {
     pub name: String,
-    pub session: Session,
+    pub session: SqlSession,
     /// The connection string for PostgreSQL's own programs, without a database.
     pub conninfo: String,
     pub identity: String,
@@ -30,13 +30,13 @@ struct Greeting {
 }
 
 /// Returns the peer's port, which must equal the local one because clients use the same port on both nodes.
-pub fn port(cluster: &Cluster) -> u16 {
+pub fn port(cluster: &PgCluster) -> u16 {
     let configured = || cluster.configuration().get("port")?.parse().ok();
     let running = Postmaster::find(cluster).filter(|_| cluster.is_set_up()).map(|postmaster| postmaster.port);
     running.or_else(configured).unwrap_or(5432)
 }
 
-fn conninfo(cluster: &Cluster, host: &str) -> String {
+fn conninfo(cluster: &PgCluster, host: &str) -> String {
     let (port, passfile) = (port(cluster).to_string(), cluster.password_file());
     let target = session::conninfo(&[("host", host), ("port", &port), ("passfile", &passfile.to_string_lossy())]);
     format!("{target} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2")
@@ -47,13 +47,13 @@ pub fn with_database(conninfo: &str, version: u32) -> String {
     format!("{conninfo} {}", session::conninfo(&[("dbname", "postgres"), ("options", &session::options(version))]))
 }
 
-pub fn connect(cluster: &Cluster, host: &str) -> Result<Session> {
+pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     // Before the setup the peer may have an older version, which would reject the newer options.
     let version = if cluster.is_set_up() { cluster.version } else { super::preflight::OLDEST_VERSION };
     let mut config = tokio_postgres::Config::new();
     config.host(host).port(port(cluster)).user("systole").password(access::password(cluster)?);
     config.dbname("postgres").application_name("systole-replica").options(session::options(version));
-    match Session::connect(&config, PROMPT) {
+    match SqlSession::connect(&config, PROMPT) {
         // The peer may require TLS, or have no free connection slot except for a WAL sender.
         Err(
             error @ Error::Server {
@@ -62,7 +62,7 @@ pub fn connect(cluster: &Cluster, host: &str) -> Result<Session> {
             },
         ) => {
             let conninfo = format!("{} replication=database", with_database(&conninfo(cluster, host), version));
-            let session = Session::by_psql(cluster, conninfo, PROMPT);
+            let session = SqlSession::by_psql(cluster, conninfo, PROMPT);
             session.execute("SELECT").map(|()| session).map_err(|_| error)
         }
         result => result,
@@ -77,15 +77,15 @@ fn is_local(address: &SocketAddr) -> bool {
     address.ip().is_loopback() || source.is_ok_and(|source| source.ip() == address.ip())
 }
 
-impl Peer {
-    pub fn find(cluster: &Cluster, request: &Request) -> Result<Peer> {
+impl PeerServer {
+    pub fn find(cluster: &PgCluster, request: &VerbEnvironment) -> Result<PeerServer> {
         let port = port(cluster);
         let is_remote = |host: &&String| {
             (host.as_str(), port).to_socket_addrs().is_ok_and(|mut all| !all.any(|address| is_local(&address)))
         };
         let mut failures = Vec::new();
         for host in request.peer_hosts.iter().filter(is_remote) {
-            match Peer::at(cluster, &request.peer, host) {
+            match PeerServer::at(cluster, &request.peer, host) {
                 Ok(Some(peer)) => return Ok(peer),
                 Ok(None) => {}
                 Err(error @ Error::VersionMismatch { .. }) => return Err(error),
@@ -102,13 +102,13 @@ impl Peer {
     }
 
     /// Returns `None` if the address leads back to this node's server, as a secondary or a translated address can.
-    fn at(cluster: &Cluster, name: &str, host: &str) -> Result<Option<Peer>> {
+    fn at(cluster: &PgCluster, name: &str, host: &str) -> Result<Option<PeerServer>> {
         let mut session = connect(cluster, host)?;
         session.timeout = PATIENT;
         let pid_file: String = session.value("encode(pg_read_binary_file('postmaster.pid'), 'escape')")?;
         if crate::files::read_text(cluster.data.join("postmaster.pid")).is_ok_and(|own| own == pid_file) {
             let started = "extract(epoch FROM pg_postmaster_start_time())::text";
-            if session.value::<String>(started)? == Session::local(cluster, PROMPT)?.value::<String>(started)? {
+            if session.value::<String>(started)? == SqlSession::local(cluster, PROMPT)?.value::<String>(started)? {
                 return Ok(None);
             }
         }
@@ -120,15 +120,15 @@ impl Peer {
             return Err(Error::VersionMismatch { local: cluster.version, peer: version });
         }
         let identity = identity.cast_unsigned().to_string();
-        Ok(Some(Peer { name: name.to_owned(), session, conninfo: conninfo(cluster, host), identity, is_primary }))
+        Ok(Some(PeerServer { name: name.to_owned(), session, conninfo: conninfo(cluster, host), identity, is_primary }))
     }
 
-    pub fn history(&self) -> Result<History> {
+    pub fn history(&self) -> Result<TimelineHistory> {
         let (timeline, end): (u32, Lsn) =
             self.session.value(&format!("jsonb_build_array({TIMELINE}, pg_current_wal_lsn())"))?;
         let read = format!("encode(pg_read_binary_file('pg_wal/{timeline:08X}.history', 0, 10000000, true), 'escape')");
         let file: Option<String> = self.session.value(&read)?;
-        Ok(History::new(&file.unwrap_or_default(), timeline, end))
+        Ok(TimelineHistory::new(&file.unwrap_or_default(), timeline, end))
     }
 
     /// Returns whether the control file names the current timeline.

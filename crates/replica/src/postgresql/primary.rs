@@ -1,18 +1,18 @@
 //! The verbs of the primary: `start`, `stop`, `alone` and `both`.
 
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::{Error, Result};
-use super::observation::Observation;
-use super::process::{self, Phase, Postmaster, Recovery};
-use super::role::Role;
-use super::server::{self, Log, StartMode};
-use super::session::{PATIENT, PROMPT, Session};
+use super::observation::ReplicationObservation;
+use super::process::{self, Postmaster, PostmasterPhase, RecoveryProgress};
+use super::role::ServerRole;
+use super::server::{self, ServerLog, StartMode};
+use super::session::{PATIENT, PROMPT, SqlSession};
 use super::settings::{self, STANDBY_NAMES, SYNCHRONOUS};
 use super::{replay, watermark};
 use crate::error::IoContext;
 use crate::files;
-use crate::store::Mark;
+use crate::store::DataMarker;
 use crate::wait::Deadline;
 use rustix::process::Signal;
 use std::time::Duration;
@@ -24,23 +24,23 @@ const STOP_GRACE: Duration = Duration::from_millis(400);
 const PROOF_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns whether the server is up and out of recovery, without a connection.
-pub fn is_in_production(cluster: &Cluster) -> Result<bool> {
-    Ok(process::phase(cluster) == Some(Phase::Ready) && Control::read(cluster)?.in_production)
+pub fn is_in_production(cluster: &PgCluster) -> Result<bool> {
+    Ok(process::phase(cluster) == Some(PostmasterPhase::Ready) && ControlFile::read(cluster)?.in_production)
 }
 
-pub fn start(cluster: &Cluster) -> Result<()> {
+pub fn start(cluster: &PgCluster) -> Result<()> {
     if !cluster.has_complete_data() {
         return Err(Error::NothingToPromote);
     }
     watermark::verify_identity(cluster)?;
     replay::prepare(cluster)?;
     // In this order: the control file of a crashed primary is out of date until the server is ready.
-    let is_ready = process::phase(cluster) == Some(Phase::Ready);
-    let control = Control::read(cluster)?;
+    let is_ready = process::phase(cluster) == Some(PostmasterPhase::Ready);
+    let control = ControlFile::read(cluster)?;
     if is_ready && control.in_production {
         files::touch(&cluster.standby_signal())?;
-        let keep_mb = Role::read(cluster).and_then(|role| role.keep_mb());
-        Role::Primary { keep_mb }.apply(cluster, &Session::local(cluster, PATIENT)?)?;
+        let keep_mb = ServerRole::read(cluster).and_then(|role| role.keep_mb());
+        ServerRole::Primary { keep_mb }.apply(cluster, &SqlSession::local(cluster, PATIENT)?)?;
     } else if (!is_ready || server::is_open_for_comparison(cluster))
         && !control.lowered_limits(&cluster.configuration()).is_empty()
     {
@@ -56,7 +56,7 @@ pub fn start(cluster: &Cluster) -> Result<()> {
             result => result?,
         }
     }
-    cluster.data.clear(&[Mark::Origin, Mark::Replica, Mark::RebuildRequested])?;
+    cluster.data.clear(&[DataMarker::Origin, DataMarker::Replica, DataMarker::RebuildRequested])?;
     // The new timeline may begin before a record that was cut short.
     watermark::clear(cluster)?;
     server::end_comparison(cluster)?;
@@ -64,7 +64,7 @@ pub fn start(cluster: &Cluster) -> Result<()> {
     cluster.start_job(CHECKPOINT_JOB)
 }
 
-fn promote_hot(cluster: &Cluster, control: &Control) -> Result<()> {
+fn promote_hot(cluster: &PgCluster, control: &ControlFile) -> Result<()> {
     let (session, replica) = replay::finish(cluster)?;
     replay::verify(control, &replica)?;
     watermark::verify(cluster, &control.wal, replica.replayed)?;
@@ -75,7 +75,7 @@ fn promote_hot(cluster: &Cluster, control: &Control) -> Result<()> {
     let configured =
         sizes.rfind(|entry| entry.place.file != cluster.role_file()).and_then(|entry| megabytes(&entry.value));
     let keep_mb = configured.map(|size| size + (replica.replayed.bytes_after(control.redo) >> 20));
-    Role::Primary { keep_mb }.apply(cluster, &session)?;
+    ServerRole::Primary { keep_mb }.apply(cluster, &session)?;
     promote(cluster, || session.value("NOT pg_is_in_recovery()"))
 }
 
@@ -92,20 +92,20 @@ fn megabytes(value: &str) -> Option<u64> {
 }
 
 /// Restarts and promotes without a session. No query and no pause can hold up the replay of such a server.
-fn promote_closed(cluster: &Cluster) -> Result<()> {
+fn promote_closed(cluster: &PgCluster) -> Result<()> {
     server::shut_down(cluster, Duration::ZERO)?;
-    Role::Primary { keep_mb: None }.write(cluster)?;
+    ServerRole::Primary { keep_mb: None }.write(cluster)?;
     expect_at_start(cluster, SYNCHRONOUS)?;
     server::ensure_running(cluster, StartMode::ClosedStandby)?;
     promote(cluster, || is_in_production(cluster))
 }
 
-fn expect_at_start(cluster: &Cluster, names: &str) -> Result<()> {
+fn expect_at_start(cluster: &PgCluster, names: &str) -> Result<()> {
     if cluster.value_at_start(STANDBY_NAMES)? == names { Ok(()) } else { Err(Error::NotApplied(STANDBY_NAMES)) }
 }
 
-fn promote(cluster: &Cluster, is_promoted: impl Fn() -> Result<bool>) -> Result<()> {
-    let log = Log::from_here(cluster);
+fn promote(cluster: &PgCluster, is_promoted: impl Fn() -> Result<bool>) -> Result<()> {
+    let log = ServerLog::from_here(cluster);
     // The same request as `pg_ctl promote`.
     let request = cluster.data.join("promote");
     std::fs::File::create(&request).context("create", &request)?;
@@ -117,20 +117,21 @@ fn promote(cluster: &Cluster, is_promoted: impl Fn() -> Result<bool>) -> Result<
             return Ok(files::touch(&cluster.standby_signal())?);
         }
         if deadline.elapsed() > Duration::from_secs(1) {
-            deadline.extend_on(&Recovery::observe(cluster).map(|recovery| recovery.segment).unwrap_or_default());
+            deadline
+                .extend_on(&RecoveryProgress::observe(cluster).map(|recovery| recovery.segment).unwrap_or_default());
         }
         deadline.pause()?;
     }
 }
 
 /// Records the new timeline in the control file, where the peer's `pg_rewind` reads it.
-pub fn checkpoint(cluster: &Cluster) -> Result<()> {
+pub fn checkpoint(cluster: &PgCluster) -> Result<()> {
     // Wait first: a checkpoint would delay the switch to standalone that follows a failover.
     std::thread::sleep(Duration::from_secs(1));
-    Session::local(cluster, server::CLEAN_SHUTDOWN)?.execute("CHECKPOINT")
+    SqlSession::local(cluster, server::CLEAN_SHUTDOWN)?.execute("CHECKPOINT")
 }
 
-pub fn stop(cluster: &Cluster) -> Result<()> {
+pub fn stop(cluster: &PgCluster) -> Result<()> {
     if is_origin(cluster) || !demote(cluster)? {
         return Ok(());
     }
@@ -145,24 +146,24 @@ pub fn stop(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns whether the server is still the user's plain primary, which no `start` has touched.
-pub fn is_origin(cluster: &Cluster) -> bool {
-    cluster.data.has(Mark::Origin) && !Role::read(cluster).is_some_and(|role| role.is_primary())
+pub fn is_origin(cluster: &PgCluster) -> bool {
+    cluster.data.has(DataMarker::Origin) && !ServerRole::read(cluster).is_some_and(|role| role.is_primary())
 }
 
 /// Returns false only for a server that is certainly in recovery, or would start in it.
-pub fn may_be_primary(cluster: &Cluster) -> bool {
-    Role::read(cluster).is_some_and(|role| role.is_primary())
+pub fn may_be_primary(cluster: &PgCluster) -> bool {
+    ServerRole::read(cluster).is_some_and(|role| role.is_primary())
         || cluster.has_complete_data() && !cluster.standby_signal().exists()
         || is_in_production(cluster).unwrap_or(true)
 }
 
 /// Ends a server that may be a primary. Returns whether there was one.
-pub fn demote(cluster: &Cluster) -> Result<bool> {
+pub fn demote(cluster: &PgCluster) -> Result<bool> {
     if !may_be_primary(cluster) {
         return Ok(false);
     }
     process::terminate(cluster, STOP_GRACE)?;
-    Role::clear(cluster)?;
+    ServerRole::clear(cluster)?;
     if cluster.has_complete_data() {
         files::touch(&cluster.standby_signal())?;
     }
@@ -170,21 +171,21 @@ pub fn demote(cluster: &Cluster) -> Result<bool> {
 }
 
 /// Completes a `start` that was interrupted after the promotion, and returns the WAL that it keeps for the peer.
-fn require_primary(cluster: &Cluster) -> Result<Option<u64>> {
+fn require_primary(cluster: &PgCluster) -> Result<Option<u64>> {
     watermark::verify_identity(cluster)?;
     if !is_in_production(cluster)? {
         return Err(Error::NotPrimary);
     }
     files::touch(&cluster.standby_signal())?;
-    cluster.data.clear(&[Mark::Origin, Mark::Replica])?;
-    Ok(Role::read(cluster).and_then(|role| role.keep_mb()))
+    cluster.data.clear(&[DataMarker::Origin, DataMarker::Replica])?;
+    Ok(ServerRole::read(cluster).and_then(|role| role.keep_mb()))
 }
 
-pub fn alone(cluster: &Cluster) -> Result<()> {
-    let role = Role::Standalone { keep_mb: require_primary(cluster)? };
+pub fn alone(cluster: &PgCluster) -> Result<()> {
+    let role = ServerRole::Standalone { keep_mb: require_primary(cluster)? };
     // Commits are blocked, so request the reload before running any query.
     role.write(cluster)?;
-    match Session::local(cluster, PROMPT) {
+    match SqlSession::local(cluster, PROMPT) {
         Ok(session) => role.apply(cluster, &session),
         Err(error) if error.is_refusal() => {
             settings::disable_conflicts(cluster)?;
@@ -197,31 +198,33 @@ pub fn alone(cluster: &Cluster) -> Result<()> {
 
 /// Returns whether the replica was seen in sync, and no configuration change since could have let a commit bypass it.
 /// Used instead of an observation while the server refuses our sessions.
-pub fn has_stayed_synchronous(cluster: &Cluster) -> bool {
-    let Some(Role::Synchronous { since }) = Role::read(cluster) else { return false };
+pub fn has_stayed_synchronous(cluster: &PgCluster) -> bool {
+    let Some(ServerRole::Synchronous { since }) = ServerRole::read(cluster) else { return false };
     watermark::read(cluster) >= Some(since)
         && cluster.configuration().get(STANDBY_NAMES) == Some(SYNCHRONOUS)
         && is_in_production(cluster).unwrap_or(false)
 }
 
-pub fn both(cluster: &Cluster) -> Result<()> {
+pub fn both(cluster: &PgCluster) -> Result<()> {
     let keep_mb = require_primary(cluster)?;
-    let session = match Session::local(cluster, PROOF_TIMEOUT) {
+    let session = match SqlSession::local(cluster, PROOF_TIMEOUT) {
         Err(error) if error.is_refusal() && has_stayed_synchronous(cluster) => return Ok(()),
         session => session?,
     };
-    if let Some(role @ Role::Synchronous { .. }) = Role::read(cluster) {
+    if let Some(role @ ServerRole::Synchronous { .. }) = ServerRole::read(cluster) {
         return role.apply(cluster, &session);
     }
-    Role::Primary { keep_mb }.apply(cluster, &session)?;
+    ServerRole::Primary { keep_mb }.apply(cluster, &session)?;
     prove_that_commits_wait(cluster, &session)?;
-    let Observation::Primary(primary) = Observation::take(&session)? else { return Err(Error::NotPrimary) };
-    Role::Synchronous { since: primary.flushed }.apply(cluster, &session)
+    let ReplicationObservation::Primary(primary) = ReplicationObservation::take(&session)? else {
+        return Err(Error::NotPrimary);
+    };
+    ServerRole::Synchronous { since: primary.flushed }.apply(cluster, &session)
 }
 
 /// Commits begin to wait when the checkpointer has read the setting, which may be long after `pg_stat_replication` says so.
 /// The only proof is a commit that is seen waiting: one session commits, and another watches it.
-fn prove_that_commits_wait(cluster: &Cluster, watcher: &Session) -> Result<()> {
+fn prove_that_commits_wait(cluster: &PgCluster, watcher: &SqlSession) -> Result<()> {
     let name = format!("systole probe {}", std::process::id());
     let commits = format!(
         "DO $$ BEGIN SET application_name = '{name}'; SET synchronous_commit = on; SET log_min_messages = panic;
@@ -229,7 +232,7 @@ fn prove_that_commits_wait(cluster: &Cluster, watcher: &Session) -> Result<()> {
              PERFORM pg_logical_emit_message(true, 'systole', ''); COMMIT; PERFORM pg_sleep(0.001);
          END LOOP; END $$"
     );
-    let committer = Session::local(cluster, PROOF_TIMEOUT)?;
+    let committer = SqlSession::local(cluster, PROOF_TIMEOUT)?;
     std::thread::Builder::new().spawn(move || committer.execute(&commits)).context("start", "a thread")?;
     let probe = format!("FROM pg_stat_activity WHERE application_name = '{name}'");
     watcher.execute(&format!(

@@ -1,7 +1,7 @@
 //! Finds and ends the processes of a cluster. They are recognised by their working directory, which also finds the backends of a
 //! killed postmaster, and never mistakes a reused PID.
 
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use crate::{files, wait};
 use rustix::process::{Pid, Signal, kill_process};
@@ -15,7 +15,7 @@ const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Phase {
+pub enum PostmasterPhase {
     Starting,
     /// In recovery with `hot_standby` off.
     ClosedStandby,
@@ -29,19 +29,19 @@ pub struct Postmaster {
     pub pid: Pid,
     pub port: u16,
     pub socket_directory: String,
-    pub phase: Phase,
+    pub phase: PostmasterPhase,
 }
 
 impl Postmaster {
-    pub fn find(cluster: &Cluster) -> Option<Postmaster> {
+    pub fn find(cluster: &PgCluster) -> Option<Postmaster> {
         let text = files::read_text(cluster.data.join("postmaster.pid")).ok()?;
         let line = |index| text.lines().nth(index).unwrap_or_default().trim();
         let pid = parse_pid(line(0)).filter(|pid| belongs_to(cluster, *pid))?;
         let phase = match line(7) {
-            "ready" => Phase::Ready,
-            "standby" => Phase::ClosedStandby,
-            "stopping" => Phase::Stopping,
-            _ => Phase::Starting,
+            "ready" => PostmasterPhase::Ready,
+            "standby" => PostmasterPhase::ClosedStandby,
+            "stopping" => PostmasterPhase::Stopping,
+            _ => PostmasterPhase::Starting,
         };
         Some(Postmaster { pid, port: line(3).parse().ok()?, socket_directory: line(4).to_owned(), phase })
     }
@@ -72,11 +72,11 @@ impl Postmaster {
     }
 }
 
-pub fn phase(cluster: &Cluster) -> Option<Phase> {
+pub fn phase(cluster: &PgCluster) -> Option<PostmasterPhase> {
     Postmaster::find(cluster).map(|postmaster| postmaster.phase)
 }
 
-pub fn reload(cluster: &Cluster) {
+pub fn reload(cluster: &PgCluster) {
     if let Some(postmaster) = Postmaster::find(cluster) {
         postmaster.signal(Signal::HUP);
     }
@@ -90,54 +90,57 @@ fn proc_file(pid: Pid, name: &str) -> PathBuf {
     format!("/proc/{}/{name}", pid.as_raw_pid()).into()
 }
 
-fn belongs_to(cluster: &Cluster, pid: Pid) -> bool {
+fn belongs_to(cluster: &PgCluster, pid: Pid) -> bool {
     let inode = |path: &Path| path.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()));
     files::read_text(proc_file(pid, "comm")).is_ok_and(|name| matches!(name.trim(), "postgres" | "postmaster"))
         && inode(&proc_file(pid, "cwd")).is_some_and(|directory| Some(directory) == inode(cluster.data.path()))
 }
 
-pub fn all(cluster: &Cluster) -> Vec<Pid> {
+pub fn all(cluster: &PgCluster) -> Vec<Pid> {
     let pids = files::list("/proc").into_iter().filter_map(|path| parse_pid(&files::name(&path)));
     pids.filter(|pid| belongs_to(cluster, *pid)).collect()
 }
 
-fn titles(cluster: &Cluster) -> impl Iterator<Item = String> {
+fn titles(cluster: &PgCluster) -> impl Iterator<Item = String> {
     all(cluster).into_iter().filter_map(|pid| files::read_text(proc_file(pid, "cmdline")).ok())
 }
 
 /// Returns whether WAL is streamed to the role `systole` and to nobody else, who might acknowledge commits in its place.
-pub fn streams_only_to_peer(cluster: &Cluster) -> bool {
+pub fn streams_only_to_peer(cluster: &PgCluster) -> bool {
     let senders: Vec<_> = titles(cluster).filter(|title| title.contains(" walsender ")).collect();
     matches!(&senders[..], [only] if only.contains(" walsender systole ") && only.contains(" streaming "))
 }
 
 /// Returns whether a backend waits for a lock before its session has begun.
-pub fn has_blocked_login(cluster: &Cluster) -> bool {
+pub fn has_blocked_login(cluster: &PgCluster) -> bool {
     titles(cluster)
         .any(|title| title.contains("[local] startup waiting") || title.contains("[local] authentication waiting"))
 }
 
 /// The progress of a server that accepts no connection yet, from its process titles.
 #[derive(Debug)]
-pub struct Recovery {
+pub struct RecoveryProgress {
     pub segment: String,
     /// The startup process sleeps, and no WAL receiver feeds it.
     pub is_idle: bool,
 }
 
-impl Recovery {
-    pub fn observe(cluster: &Cluster) -> Option<Recovery> {
+impl RecoveryProgress {
+    pub fn observe(cluster: &PgCluster) -> Option<RecoveryProgress> {
         let titled = |pid| Some((pid, files::read_text(proc_file(pid, "cmdline")).ok()?));
         let titles: Vec<_> = all(cluster).into_iter().filter_map(titled).collect();
         let (startup, title) = titles.iter().find(|(_, title)| title.contains(" startup "))?;
         let segment = title.split([' ', '\0']).rfind(|word| word.len() == 24)?.to_owned();
         let sleeps = files::read_text(proc_file(*startup, "stat")).ok()?.contains(") S ");
-        Some(Recovery { segment, is_idle: sleeps && !titles.iter().any(|(_, title)| title.contains(" walreceiver")) })
+        Some(RecoveryProgress {
+            segment,
+            is_idle: sleeps && !titles.iter().any(|(_, title)| title.contains(" walreceiver")),
+        })
     }
 }
 
 /// Ends every process: by a fast shutdown within `grace`, else by an immediate one, else by SIGKILL.
-pub fn terminate(cluster: &Cluster, grace: Duration) -> Result<()> {
+pub fn terminate(cluster: &PgCluster, grace: Duration) -> Result<()> {
     if let Some(postmaster) = Postmaster::find(cluster) {
         for (signal, limit) in [(Signal::INT, grace), (Signal::QUIT, QUIT_TIMEOUT)] {
             postmaster.signal(signal);

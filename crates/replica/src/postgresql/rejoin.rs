@@ -2,22 +2,22 @@
 //! backup.
 
 use super::backup::{self, Backup};
-use super::cluster::Cluster;
-use super::compare::{self, Comparison};
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::compare::{self, WalComparison};
+use super::control::ControlFile;
 use super::error::{Error, Result};
-use super::observation::Observation;
-use super::peer::{self, Peer};
-use super::role::Role;
-use super::server::{self, Log, StartMode};
-use super::session::{PATIENT, PROMPT, Session};
+use super::observation::ReplicationObservation;
+use super::peer::{self, PeerServer};
+use super::role::ServerRole;
+use super::server::{self, ServerLog, StartMode};
+use super::session::{PATIENT, PROMPT, SqlSession};
 use super::wal::{Lsn, Wal};
 use super::{archive, primary, replay, watermark};
 use crate::error::SystemError;
 use crate::files;
-use crate::plan::{Evidence, OldData, Plan, Relation};
-use crate::protocol::{self, Request};
-use crate::store::Mark;
+use crate::plan::{CommitEvidence, LogRelation, OldData, RejoinPlan};
+use crate::protocol::{self, VerbEnvironment};
+use crate::store::DataMarker;
 use crate::wait::Deadline;
 use std::time::Duration;
 
@@ -33,25 +33,25 @@ const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The number of discarded WAL tails that are kept.
 const TAILS: usize = 3;
 
-pub fn request_rebuild(cluster: &Cluster) -> Result<()> {
+pub fn request_rebuild(cluster: &PgCluster) -> Result<()> {
     if primary::is_in_production(cluster).unwrap_or(false) {
         return Err(Error::IsPrimary);
     }
-    cluster.data.set(Mark::RebuildRequested)?;
-    match Session::local(cluster, PROMPT) {
-        Ok(session) => Role::Detached.apply(cluster, &session),
-        Err(_) => Role::Detached.write(cluster),
+    cluster.data.set(DataMarker::RebuildRequested)?;
+    match SqlSession::local(cluster, PROMPT) {
+        Ok(session) => ServerRole::Detached.apply(cluster, &session),
+        Err(_) => ServerRole::Detached.write(cluster),
     }
 }
 
-pub fn rejoin(cluster: &Cluster, request: &Request) -> Result<()> {
+pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let _lock = cluster.lock()?;
-    let is_intact = cluster.has_complete_data() && !cluster.data.has(Mark::RebuildRequested);
+    let is_intact = cluster.has_complete_data() && !cluster.data.has(DataMarker::RebuildRequested);
     let follows = is_intact
-        && matches!(Role::read(cluster), Some(Role::Replica { .. }))
-        && Session::local(cluster, PROMPT).and_then(|session| streams(&session)).unwrap_or(false);
+        && matches!(ServerRole::read(cluster), Some(ServerRole::Replica { .. }))
+        && SqlSession::local(cluster, PROMPT).and_then(|session| streams(&session)).unwrap_or(false);
     if !follows {
-        let peer = Peer::find(cluster, request)?;
+        let peer = PeerServer::find(cluster, request)?;
         if !peer.is_primary {
             return Err(Error::PeerNotPrimary(peer.name));
         }
@@ -73,11 +73,11 @@ pub fn rejoin(cluster: &Cluster, request: &Request) -> Result<()> {
 }
 
 /// Tries to replicate with the existing data. If a base backup is needed instead, returns what to do with the old data.
-fn reuse_data(cluster: &Cluster, request: &Request, peer: &Peer) -> Result<Option<OldData>> {
+fn reuse_data(cluster: &PgCluster, request: &VerbEnvironment, peer: &PeerServer) -> Result<Option<OldData>> {
     let data = &cluster.data;
-    let requested = data.has(Mark::RebuildRequested);
-    if data.has(Mark::Incomplete) {
-        let can_resume = data.has(Mark::Rewound) && !requested;
+    let requested = data.has(DataMarker::RebuildRequested);
+    if data.has(DataMarker::Incomplete) {
+        let can_resume = data.has(DataMarker::Rewound) && !requested;
         return if can_resume { follow_rewound(cluster, peer) } else { Ok(Some(OldData::Discard)) };
     }
     if !cluster.has_complete_data() {
@@ -88,22 +88,22 @@ fn reuse_data(cluster: &Cluster, request: &Request, peer: &Peer) -> Result<Optio
         Err(_) if requested => return Ok(Some(OldData::Preserve)),
         Err(error) => return replace_unrecoverable(cluster, peer, error).map(|()| None),
     };
-    let control = Control::read(cluster)?;
-    let comparison = Comparison::make(&session, &control, replica.replayed, peer)?;
-    let evidence = Evidence {
-        overridden: request.overridden || data.has(Mark::Origin),
-        was_replica: data.has(Mark::Replica),
+    let control = ControlFile::read(cluster)?;
+    let comparison = WalComparison::make(&session, &control, replica.replayed, peer)?;
+    let evidence = CommitEvidence {
+        overridden: request.overridden || data.has(DataMarker::Origin),
+        was_replica: data.has(DataMarker::Replica),
         unwaited_commits: comparison.has_unwaited_commits(cluster, &session, &control.wal)?,
     };
     archive::save_backlog(cluster, &session, &control.wal, &comparison)?;
-    let plan = Plan::choose(comparison.relation, evidence, requested);
-    if matches!(comparison.relation, Relation::Diverged { .. }) && plan != Plan::Rebuild(OldData::Preserve) {
+    let plan = RejoinPlan::choose(comparison.relation, evidence, requested);
+    if matches!(comparison.relation, LogRelation::Diverged { .. }) && plan != RejoinPlan::Rebuild(OldData::Preserve) {
         save_tail(cluster, &control.wal, &comparison)?;
     }
     match plan {
-        Plan::Follow => follow(cluster, peer).map(|()| None),
-        Plan::Rebuild(fate) => Ok(Some(fate)),
-        Plan::Rewind => match rewind(cluster, session, &control.wal, peer) {
+        RejoinPlan::Follow => follow(cluster, peer).map(|()| None),
+        RejoinPlan::Rebuild(fate) => Ok(Some(fate)),
+        RejoinPlan::Rewind => match rewind(cluster, session, &control.wal, peer) {
             Ok(()) => follow_rewound(cluster, peer),
             Err(
                 error @ (Error::NotRewindable | Error::Transfer { .. } | Error::System(SystemError::Failed { .. })),
@@ -117,7 +117,7 @@ fn reuse_data(cluster: &Cluster, request: &Request, peer: &Peer) -> Result<Optio
 }
 
 /// Replaces data that do not recover. They cannot be compared with the primary's, so they are preserved.
-fn replace_unrecoverable(cluster: &Cluster, peer: &Peer, error: Error) -> Result<()> {
+fn replace_unrecoverable(cluster: &PgCluster, peer: &PeerServer, error: Error) -> Result<()> {
     if !matches!(error, Error::RecoveryFailed(_) | Error::Starved(_))
         || files::is_newer_than(&cluster.runtime_file(REPLACED), REPLACE_INTERVAL)
     {
@@ -136,7 +136,7 @@ fn replace_unrecoverable(cluster: &Cluster, peer: &Peer, error: Error) -> Result
 
 /// Saves the WAL that is about to be discarded. Its commits were never acknowledged, unless a session disabled
 /// synchronous commit.
-fn save_tail(cluster: &Cluster, wal: &Wal, comparison: &Comparison) -> Result<()> {
+fn save_tail(cluster: &PgCluster, wal: &Wal, comparison: &WalComparison) -> Result<()> {
     let tails = cluster.data.sibling("diverged");
     let directory = tails.join(format!("{:016X}", comparison.common.0));
     let older = files::list(&tails).into_iter().rev().filter(|path| *path != directory);
@@ -151,7 +151,7 @@ fn save_tail(cluster: &Cluster, wal: &Wal, comparison: &Comparison) -> Result<()
     Ok(())
 }
 
-fn rewind(cluster: &Cluster, mut session: Session, wal: &Wal, peer: &Peer) -> Result<()> {
+fn rewind(cluster: &PgCluster, mut session: SqlSession, wal: &Wal, peer: &PeerServer) -> Result<()> {
     // pg_rewind reads this node's position and the primary's timeline from the control files. Two checkpoints are
     // needed: the first may create a restartpoint, and the second then records the end of replay.
     protocol::step("checkpoint before the rewind");
@@ -174,16 +174,16 @@ fn rewind(cluster: &Cluster, mut session: Session, wal: &Wal, peer: &Peer) -> Re
     if compare::digests(&peer.session, wal, checkpoint.ok_or(Error::NotRewindable)?)?.is_empty() {
         return Err(Error::NotRewindable);
     }
-    cluster.data.clear(&[Mark::Rewound])?;
-    cluster.data.set(Mark::Incomplete)?;
+    cluster.data.clear(&[DataMarker::Rewound])?;
+    cluster.data.set(DataMarker::Incomplete)?;
     backup::transfer(pg_rewind(), "rewind")?;
     files::touch(&cluster.standby_signal())?;
     archive::forget_backlog(wal)?;
-    Ok(cluster.data.set(Mark::Rewound)?)
+    Ok(cluster.data.set(DataMarker::Rewound)?)
 }
 
 /// Rewound data are complete only when they have replayed enough of the primary's WAL to be consistent.
-fn follow_rewound(cluster: &Cluster, peer: &Peer) -> Result<Option<OldData>> {
+fn follow_rewound(cluster: &PgCluster, peer: &PeerServer) -> Result<Option<OldData>> {
     match follow(cluster, peer) {
         Err(Error::RecoveryFailed(_) | Error::Starved(_) | Error::System(SystemError::Timeout { .. }))
             if !cluster.has_complete_data() =>
@@ -194,21 +194,21 @@ fn follow_rewound(cluster: &Cluster, peer: &Peer) -> Result<Option<OldData>> {
     }
 }
 
-pub fn follow(cluster: &Cluster, peer: &Peer) -> Result<()> {
+pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     protocol::step(format_args!("connecting to {}", peer.name));
     // A rewind or a base backup brings the primary's postgresql.auto.conf.
     replay::prepare(cluster)?;
     watermark::clear(cluster)?;
     server::end_comparison(cluster)?;
-    cluster.data.set(Mark::Replica)?;
-    cluster.data.clear(&[Mark::Origin])?;
-    let log = Log::from_here(cluster);
+    cluster.data.set(DataMarker::Replica)?;
+    cluster.data.clear(&[DataMarker::Origin])?;
+    let log = ServerLog::from_here(cluster);
     let conninfo = format!("{} application_name=systole options='-c wal_sender_timeout=3s'", peer.conninfo);
-    let role = Role::Replica { conninfo };
+    let role = ServerRole::Replica { conninfo };
     role.write(cluster)?;
     server::ensure_running(cluster, StartMode::HotStandby)?;
-    cluster.data.clear(&[Mark::Incomplete, Mark::Rewound])?;
-    let session = Session::local(cluster, PATIENT)?;
+    cluster.data.clear(&[DataMarker::Incomplete, DataMarker::Rewound])?;
+    let session = SqlSession::local(cluster, PATIENT)?;
     role.apply(cluster, &session)?;
     let mut deadline = Deadline::new("replication", STREAM_TIMEOUT);
     while !streams(&session)? {
@@ -218,10 +218,10 @@ pub fn follow(cluster: &Cluster, peer: &Peer) -> Result<()> {
     Ok(())
 }
 
-fn streams(session: &Session) -> Result<bool> {
-    let receiver = || match Observation::take(session)? {
-        Observation::Replica(replica) => Ok(replica.receiver),
-        Observation::Primary(_) => Err(Error::IsPrimary),
+fn streams(session: &SqlSession) -> Result<bool> {
+    let receiver = || match ReplicationObservation::take(session)? {
+        ReplicationObservation::Replica(replica) => Ok(replica.receiver),
+        ReplicationObservation::Primary(_) => Err(Error::IsPrimary),
     };
     let Some(first) = receiver()? else { return Ok(false) };
     std::thread::sleep(STABLE);

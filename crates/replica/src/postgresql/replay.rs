@@ -1,15 +1,15 @@
 //! Brings a standby to the end of its WAL, whatever holds it up. A promotion and a comparison with the peer both begin here.
 
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::{Error, Result};
-use super::observation::{Observation, ReplayWait, ReplicaState};
-use super::process::{self, Phase};
-use super::role::Role;
+use super::observation::{ReplayWait, ReplicaState, ReplicationObservation};
+use super::process::{self, PostmasterPhase};
+use super::role::ServerRole;
 use super::server::{self, StartMode};
-use super::session::{PATIENT, Session};
+use super::session::{PATIENT, SqlSession};
 use super::settings;
-use crate::protocol::{Bytes, Progress};
+use crate::protocol::{Bytes, StepProgress};
 use crate::wait::Deadline;
 use std::time::Duration;
 
@@ -18,18 +18,18 @@ const HUNG_AFTER: Duration = Duration::from_secs(10);
 const RESTARTS: u32 = 2;
 
 /// Removes from the files whatever would stop replay or redirect it.
-pub fn prepare(cluster: &Cluster) -> Result<()> {
+pub fn prepare(cluster: &PgCluster) -> Result<()> {
     server::set_temporary(cluster, &[])?;
     settings::complete(cluster)?;
     settings::disable_conflicts(cluster)
 }
 
 /// Stops streaming and replays all local WAL, starting or restarting the server if necessary.
-pub fn finish(cluster: &Cluster) -> Result<(Session, ReplicaState)> {
-    Role::Detached.write(cluster)?;
+pub fn finish(cluster: &PgCluster) -> Result<(SqlSession, ReplicaState)> {
+    ServerRole::Detached.write(cluster)?;
     let mut restarts = 0;
     loop {
-        let log = server::Log::from_here(cluster);
+        let log = server::ServerLog::from_here(cluster);
         server::ensure_running(cluster, StartMode::HotStandby)?;
         match replay_all(cluster) {
             Ok(Some(finished)) => return Ok(finished),
@@ -42,22 +42,22 @@ pub fn finish(cluster: &Cluster) -> Result<(Session, ReplicaState)> {
                 return Err(if matches!(failure, Error::RecoveryFailed(_)) { failure } else { error });
             }
         }
-        if process::phase(cluster) == Some(Phase::Ready) {
+        if process::phase(cluster) == Some(PostmasterPhase::Ready) {
             server::shut_down(cluster, Duration::ZERO)?;
         }
     }
 }
 
 /// Returns `None` if only a restart lets replay continue.
-fn replay_all(cluster: &Cluster) -> Result<Option<(Session, ReplicaState)>> {
-    let mut session = Session::local(cluster, HUNG_AFTER)?;
+fn replay_all(cluster: &PgCluster) -> Result<Option<(SqlSession, ReplicaState)>> {
+    let mut session = SqlSession::local(cluster, HUNG_AFTER)?;
     session.timeout = PATIENT;
-    Role::Detached.apply(cluster, &session)?;
+    ServerRole::Detached.apply(cluster, &session)?;
     let mut deadline = Deadline::new("replay to advance", server::RECOVERY_STALL);
     let mut rereading = Deadline::new("the last WAL records to be replayed", HUNG_AFTER);
-    let mut progress = Progress::new("replay");
+    let mut progress = StepProgress::new("replay");
     loop {
-        let Observation::Replica(replica) = Observation::take(&session)? else { return Ok(None) };
+        let ReplicationObservation::Replica(replica) = ReplicationObservation::take(&session)? else { return Ok(None) };
         // Resuming at a recovery target would promote the server, without the rest of the WAL.
         if replica.has_target {
             return Ok(None);
@@ -70,7 +70,7 @@ fn replay_all(cluster: &Cluster) -> Result<Option<(Session, ReplicaState)>> {
             // received.
             rereading.extend_on(&replica.replayed.to_string());
             if replica.unreplayed() == 0
-                || verify(&Control::read(cluster)?, &replica).is_ok()
+                || verify(&ControlFile::read(cluster)?, &replica).is_ok()
                 || rereading.pause().is_err()
             {
                 return Ok(Some((session, replica)));
@@ -94,7 +94,7 @@ fn replay_all(cluster: &Cluster) -> Result<Option<(Session, ReplicaState)>> {
 }
 
 /// Fails if replay has ended before a whole record that this node has acknowledged.
-pub fn verify(control: &Control, replica: &ReplicaState) -> Result<()> {
+pub fn verify(control: &ControlFile, replica: &ReplicaState) -> Result<()> {
     match replica.received {
         Some(received) if !control.wal.is_partial_record(replica.replayed, received) => {
             Err(Error::Unreplayed { replayed: replica.replayed, received })

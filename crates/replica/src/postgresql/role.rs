@@ -2,11 +2,11 @@
 //!
 //! The file's first line names the role. Earlier releases wrote the same names, so a running server survives an upgrade of Systole.
 
-use super::cluster::Cluster;
-use super::conf::{Configuration, quote};
+use super::cluster::PgCluster;
+use super::conf::{PgConfiguration, quote};
 use super::error::{Error, Result};
 use super::process;
-use super::session::Session;
+use super::session::SqlSession;
 use super::settings::{self, STANDBY_NAMES, SYNCHRONOUS};
 use super::wal::Lsn;
 use crate::account::as_root;
@@ -22,7 +22,7 @@ const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 const KEEP_SIZE: &str = "wal_keep_size";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Role {
+pub enum ServerRole {
     /// A standby without an upstream server.
     Detached,
     Replica {
@@ -41,67 +41,67 @@ pub enum Role {
     },
 }
 
-impl Role {
-    pub fn read(cluster: &Cluster) -> Option<Role> {
-        let settings = Configuration::read(&[cluster.role_file()], None);
+impl ServerRole {
+    pub fn read(cluster: &PgCluster) -> Option<ServerRole> {
+        let settings = PgConfiguration::read(&[cluster.role_file()], None);
         let keep_mb = settings.number(KEEP_SIZE);
         match files::read_text(cluster.role_file()).ok()?.lines().next()? {
-            "# copy" => Some(Role::Detached),
-            "# follower" => Some(Role::Replica { conninfo: settings.get("primary_conninfo")?.to_owned() }),
-            "# writer" => Some(Role::Primary { keep_mb }),
-            "# writer, alone" => Some(Role::Standalone { keep_mb }),
-            "# writer, both" => Some(Role::Synchronous { since: Lsn::parse(settings.get("systole.mark")?)? }),
+            "# copy" => Some(ServerRole::Detached),
+            "# follower" => Some(ServerRole::Replica { conninfo: settings.get("primary_conninfo")?.to_owned() }),
+            "# writer" => Some(ServerRole::Primary { keep_mb }),
+            "# writer, alone" => Some(ServerRole::Standalone { keep_mb }),
+            "# writer, both" => Some(ServerRole::Synchronous { since: Lsn::parse(settings.get("systole.mark")?)? }),
             _ => None,
         }
     }
 
-    pub fn clear(cluster: &Cluster) -> Result<()> {
+    pub fn clear(cluster: &PgCluster) -> Result<()> {
         Ok(as_root(|| ReservedFile(cluster.role_file()).remove())?)
     }
 
     /// Reserves the space for later changes of role.
-    pub fn reserve(cluster: &Cluster) {
+    pub fn reserve(cluster: &PgCluster) {
         // Ignore errors: the audit reports a full /run.
         let _ = as_root(|| ReservedFile(cluster.role_file()).reserve());
     }
 
     /// Clears the role, and frees the reserved space.
-    pub fn release(cluster: &Cluster) -> Result<()> {
-        Role::clear(cluster)?;
+    pub fn release(cluster: &PgCluster) -> Result<()> {
+        ServerRole::clear(cluster)?;
         Ok(as_root(|| ReservedFile(cluster.role_file()).release())?)
     }
 
     pub fn is_primary(&self) -> bool {
-        !matches!(self, Role::Detached | Role::Replica { .. })
+        !matches!(self, ServerRole::Detached | ServerRole::Replica { .. })
     }
 
     pub fn keep_mb(&self) -> Option<u64> {
         match self {
-            Role::Primary { keep_mb } | Role::Standalone { keep_mb } => *keep_mb,
+            ServerRole::Primary { keep_mb } | ServerRole::Standalone { keep_mb } => *keep_mb,
             _ => None,
         }
     }
 
     fn defining_setting(&self) -> (&'static str, String) {
         match self {
-            Role::Detached => ("primary_conninfo", String::new()),
-            Role::Replica { conninfo } => ("primary_conninfo", conninfo.clone()),
-            Role::Primary { .. } => (STANDBY_NAMES, SYNCHRONOUS.to_owned()),
-            Role::Standalone { .. } => (STANDBY_NAMES, String::new()),
-            Role::Synchronous { since } => ("systole.mark", since.to_string()),
+            ServerRole::Detached => ("primary_conninfo", String::new()),
+            ServerRole::Replica { conninfo } => ("primary_conninfo", conninfo.clone()),
+            ServerRole::Primary { .. } => (STANDBY_NAMES, SYNCHRONOUS.to_owned()),
+            ServerRole::Standalone { .. } => (STANDBY_NAMES, String::new()),
+            ServerRole::Synchronous { since } => ("systole.mark", since.to_string()),
         }
     }
 
     /// Writes the role and requests a reload, without waiting for its effect.
-    pub fn write(&self, cluster: &Cluster) -> Result<()> {
+    pub fn write(&self, cluster: &PgCluster) -> Result<()> {
         let (name, tuning): (_, &[_]) = match self {
             // The WAL is needed for the comparison with the peer, and the log for the cause of a failed start.
-            Role::Detached => ("copy", &[(KEEP_SIZE, "1TB"), ("lc_messages", "C")]),
-            Role::Replica { .. } => ("follower", &[(RETRY_INTERVAL, "1s")]),
+            ServerRole::Detached => ("copy", &[(KEEP_SIZE, "1TB"), ("lc_messages", "C")]),
+            ServerRole::Replica { .. } => ("follower", &[(RETRY_INTERVAL, "1s")]),
             // Keep the retry interval short, because a promotion can be delayed by one interval.
-            Role::Primary { .. } => ("writer", &[(RETRY_INTERVAL, "10ms")]),
-            Role::Standalone { .. } => ("writer, alone", &[]),
-            Role::Synchronous { .. } => ("writer, both", &[]),
+            ServerRole::Primary { .. } => ("writer", &[(RETRY_INTERVAL, "10ms")]),
+            ServerRole::Standalone { .. } => ("writer, alone", &[]),
+            ServerRole::Synchronous { .. } => ("writer, both", &[]),
         };
         let mut settings = vec![self.defining_setting()];
         settings.extend(tuning.iter().map(|(name, value)| (*name, (*value).to_owned())));
@@ -113,7 +113,7 @@ impl Role {
     }
 
     /// Writes the role and reads it back from the server. Lines that keep it from taking effect are commented out.
-    pub fn apply(&self, cluster: &Cluster, session: &Session) -> Result<()> {
+    pub fn apply(&self, cluster: &PgCluster, session: &SqlSession) -> Result<()> {
         self.write(cluster)?;
         let (name, expected) = self.defining_setting();
         let deadline = Deadline::new("a reload", RELOAD_TIMEOUT);
@@ -129,7 +129,7 @@ impl Role {
     }
 }
 
-fn repair(cluster: &Cluster, session: &Session) -> Result<()> {
+fn repair(cluster: &PgCluster, session: &SqlSession) -> Result<()> {
     settings::complete(cluster)?;
     settings::disable_conflicts(cluster)?;
     for line in settings::rejected_lines(session)?.iter().filter(|line| line.blocks_reload) {

@@ -1,14 +1,14 @@
 //! Starts and stops the server, inside its systemd unit where there is one.
 
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::{Error, Result};
-use super::process::{self, Phase, Recovery};
+use super::process::{self, PostmasterPhase, RecoveryProgress};
 use crate::account::as_root;
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::IoContext;
 use crate::files;
-use crate::protocol::{self, Progress};
+use crate::protocol::{self, StepProgress};
 use crate::wait::{self, Deadline};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::PathBuf;
@@ -46,14 +46,14 @@ pub enum StartMode {
 }
 
 /// Starts the server unless it runs, and waits until it has reached that mode.
-pub fn ensure_running(cluster: &Cluster, mode: StartMode) -> Result<()> {
+pub fn ensure_running(cluster: &PgCluster, mode: StartMode) -> Result<()> {
     let result = wait_for_start(cluster, mode);
     result.and(set_temporary(cluster, &[]))
 }
 
 /// Starts a standby that cannot start at boot because a limit was lowered. The daemons wait for its position before they promote
 /// either node. This does not wait for the recovery.
-pub fn open_for_comparison(cluster: &Cluster, control: &Control) -> Result<()> {
+pub fn open_for_comparison(cluster: &PgCluster, control: &ControlFile) -> Result<()> {
     if cluster.is_being_upgraded() || files::is_newer_than(&cluster.runtime_file(OPENED), REOPEN_INTERVAL) {
         return Ok(());
     }
@@ -68,34 +68,34 @@ pub fn open_for_comparison(cluster: &Cluster, control: &Control) -> Result<()> {
     set_temporary(cluster, &[])
 }
 
-pub fn is_open_for_comparison(cluster: &Cluster) -> bool {
+pub fn is_open_for_comparison(cluster: &PgCluster) -> bool {
     cluster.runtime_file(OPENED).exists()
 }
 
-pub fn end_comparison(cluster: &Cluster) -> Result<()> {
+pub fn end_comparison(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| files::remove(&cluster.runtime_file(OPENED)))?)
 }
 
-fn wait_for_start(cluster: &Cluster, mode: StartMode) -> Result<()> {
-    let log = Log::from_here(cluster);
+fn wait_for_start(cluster: &PgCluster, mode: StartMode) -> Result<()> {
+    let log = ServerLog::from_here(cluster);
     let mut deadline = Deadline::new("PostgreSQL to recover", RECOVERY_STALL);
-    let mut progress = Progress::new("recovery");
+    let mut progress = StepProgress::new("recovery");
     let mut launcher: Option<Child> = None;
     let mut attempts = 0;
     let mut idle_samples: u32 = 0;
     loop {
         let is_launching = launcher.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)));
         match process::phase(cluster) {
-            Some(Phase::Ready) => return Ok(()),
-            Some(Phase::ClosedStandby) if mode == StartMode::ClosedStandby => return Ok(()),
-            Some(Phase::ClosedStandby) => shut_down(cluster, Duration::ZERO)?,
-            Some(Phase::Stopping) => {
-                if !wait::within(FOREIGN_JOB, || process::phase(cluster) != Some(Phase::Stopping)) {
+            Some(PostmasterPhase::Ready) => return Ok(()),
+            Some(PostmasterPhase::ClosedStandby) if mode == StartMode::ClosedStandby => return Ok(()),
+            Some(PostmasterPhase::ClosedStandby) => shut_down(cluster, Duration::ZERO)?,
+            Some(PostmasterPhase::Stopping) => {
+                if !wait::within(FOREIGN_JOB, || process::phase(cluster) != Some(PostmasterPhase::Stopping)) {
                     shut_down(cluster, Duration::ZERO)?;
                 }
             }
-            Some(Phase::Starting) => {
-                if let Some(Recovery { segment, is_idle }) = Recovery::observe(cluster) {
+            Some(PostmasterPhase::Starting) => {
+                if let Some(RecoveryProgress { segment, is_idle }) = RecoveryProgress::observe(cluster) {
                     // A starved process wakes now and then to look for WAL, so one busy sample does not reset the count.
                     idle_samples = if is_idle { idle_samples + 1 } else { idle_samples.saturating_sub(5) };
                     if idle_samples >= STARVED_SAMPLES {
@@ -117,7 +117,7 @@ fn wait_for_start(cluster: &Cluster, mode: StartMode) -> Result<()> {
 }
 
 /// Returns the process that starts the server, or `None` if somebody else has started it meanwhile.
-fn launch(cluster: &Cluster, mode: StartMode) -> Result<Option<Child>> {
+fn launch(cluster: &PgCluster, mode: StartMode) -> Result<Option<Child>> {
     if cluster.is_being_upgraded() {
         protocol::step("waiting for the package upgrade");
         wait::within(UPGRADE_TIMEOUT, || !cluster.is_being_upgraded() || process::phase(cluster).is_some());
@@ -127,7 +127,7 @@ fn launch(cluster: &Cluster, mode: StartMode) -> Result<Option<Child>> {
         StartMode::Plain => Vec::new(),
         StartMode::ClosedStandby => vec!["hot_standby = off".to_owned()],
         StartMode::HotStandby => {
-            let control = Control::read(cluster).map_err(|error| Error::RecoveryFailed(error.to_string()))?;
+            let control = ControlFile::read(cluster).map_err(|error| Error::RecoveryFailed(error.to_string()))?;
             let lowered = control.lowered_limits(&cluster.configuration());
             lowered.iter().map(|limit| format!("{} = {}", limit.name, limit.required)).collect()
         }
@@ -150,13 +150,13 @@ fn launch(cluster: &Cluster, mode: StartMode) -> Result<Option<Child>> {
             unit.reset();
             unit.systemctl("start")
         }
-        None => Program::privileged("setsid").args(["--wait", "pg_ctlcluster", &cluster.id(), "start"]),
+        None => ExternalProgram::privileged("setsid").args(["--wait", "pg_ctlcluster", &cluster.id(), "start"]),
     };
     Ok(Some(launcher.spawn()?))
 }
 
 /// Replaces the driver's lines at the end of `postgresql.auto.conf`, the only file that no other overrides.
-pub fn set_temporary(cluster: &Cluster, assignments: &[String]) -> Result<()> {
+pub fn set_temporary(cluster: &PgCluster, assignments: &[String]) -> Result<()> {
     let file = cluster.auto_file();
     if assignments.is_empty() && !file.exists() {
         return Ok(());
@@ -169,7 +169,7 @@ pub fn set_temporary(cluster: &Cluster, assignments: &[String]) -> Result<()> {
 }
 
 /// Ends the server and its unit.
-pub fn shut_down(cluster: &Cluster, grace: Duration) -> Result<()> {
+pub fn shut_down(cluster: &PgCluster, grace: Duration) -> Result<()> {
     // Stop the server before the unit. systemd stops an activating unit by sending SIGTERM to every process, which
     // hangs PostgreSQL.
     process::terminate(cluster, grace)?;
@@ -186,21 +186,21 @@ pub fn shut_down(cluster: &Cluster, grace: Duration) -> Result<()> {
 
 /// The part of the server's log that is written after a given moment.
 #[derive(Debug)]
-pub struct Log<'a> {
-    cluster: &'a Cluster,
+pub struct ServerLog<'a> {
+    cluster: &'a PgCluster,
     offsets: Vec<(PathBuf, u64)>,
 }
 
-impl Log<'_> {
+impl ServerLog<'_> {
     const MAX_BYTES: u64 = 1 << 20;
 
-    pub fn from_here(cluster: &Cluster) -> Log<'_> {
+    pub fn from_here(cluster: &PgCluster) -> ServerLog<'_> {
         let sized = |path: PathBuf| Some((path.clone(), path.metadata().ok()?.len()));
-        Log { cluster, offsets: Log::files(cluster).filter_map(sized).collect() }
+        ServerLog { cluster, offsets: ServerLog::files(cluster).filter_map(sized).collect() }
     }
 
     /// Lists Debian's log, and that of the logging collector.
-    fn files(cluster: &Cluster) -> impl Iterator<Item = PathBuf> {
+    fn files(cluster: &PgCluster) -> impl Iterator<Item = PathBuf> {
         let current = files::read_text(cluster.data.join("current_logfiles")).unwrap_or_default();
         let collected = current.lines().find_map(|line| Some(cluster.data.join(line.strip_prefix("stderr ")?)));
         std::iter::once(cluster.log_file()).chain(collected)
@@ -208,11 +208,11 @@ impl Log<'_> {
 
     fn text(&self) -> String {
         let mut bytes = Vec::new();
-        for path in Log::files(self.cluster) {
+        for path in ServerLog::files(self.cluster) {
             let offset = self.offsets.iter().find(|(known, _)| *known == path).map_or(0, |(_, offset)| *offset);
             let read = std::fs::File::open(&path).and_then(|mut file| {
-                file.seek(SeekFrom::Start(offset.max(file.metadata()?.len().saturating_sub(Log::MAX_BYTES))))?;
-                file.take(Log::MAX_BYTES).read_to_end(&mut bytes)
+                file.seek(SeekFrom::Start(offset.max(file.metadata()?.len().saturating_sub(ServerLog::MAX_BYTES))))?;
+                file.take(ServerLog::MAX_BYTES).read_to_end(&mut bytes)
             });
             if let Err(error) = read.context("read", &path) {
                 protocol::print(error);

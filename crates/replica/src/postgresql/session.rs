@@ -1,9 +1,9 @@
 //! SQL sessions with a deadline on every exchange. Results travel as JSON and are decoded into typed values.
 
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::error::{Error, Result};
 use super::process::{self, Postmaster};
-use crate::command::Program;
+use crate::command::ExternalProgram;
 use crate::error::SystemError;
 use serde::de::DeserializeOwned;
 use std::error::Error as _;
@@ -44,7 +44,7 @@ pub fn conninfo(parameters: &[(&str, &str)]) -> String {
     parameters.iter().map(pair).collect::<Vec<_>>().join(" ")
 }
 
-enum Transport {
+enum SqlTransport {
     Library(Box<(Runtime, Client)>),
     /// Runs `psql`, for what the client library lacks here: TLS, and connecting through a WAL sender's slot.
     Psql {
@@ -53,18 +53,18 @@ enum Transport {
     },
 }
 
-pub struct Session {
-    transport: Transport,
+pub struct SqlSession {
+    transport: SqlTransport,
     pub timeout: Duration,
 }
 
-impl Session {
+impl SqlSession {
     /// Connects to this node's server as its superuser, even if clients have taken every slot.
-    pub fn local(cluster: &Cluster, timeout: Duration) -> Result<Session> {
-        Session::in_database(cluster, "postgres", timeout)
+    pub fn local(cluster: &PgCluster, timeout: Duration) -> Result<SqlSession> {
+        SqlSession::in_database(cluster, "postgres", timeout)
     }
 
-    pub fn in_database(cluster: &Cluster, database: &str, timeout: Duration) -> Result<Session> {
+    pub fn in_database(cluster: &PgCluster, database: &str, timeout: Duration) -> Result<SqlSession> {
         let postmaster = Postmaster::find(cluster).ok_or(Error::NotRunning)?;
         let conninfo = conninfo(&[
             ("host", &postmaster.socket_directory),
@@ -74,9 +74,9 @@ impl Session {
             ("application_name", "systole-replica"),
             ("options", &format!("{} {QUIET}", options(cluster.version))),
         ]);
-        match Session::connect(&conninfo.parse()?, timeout) {
+        match SqlSession::connect(&conninfo.parse()?, timeout) {
             Err(Error::Server { code: SqlState::TOO_MANY_CONNECTIONS, .. }) => {
-                Ok(Session::by_psql(cluster, format!("{conninfo} replication=database"), timeout))
+                Ok(SqlSession::by_psql(cluster, format!("{conninfo} replication=database"), timeout))
             }
             Err(Error::Silent(_)) if process::has_blocked_login(cluster) && postmaster.accepts_connections(timeout) => {
                 Err(Error::LoginBlocked)
@@ -86,21 +86,21 @@ impl Session {
         }
     }
 
-    pub fn connect(config: &Config, timeout: Duration) -> Result<Session> {
+    pub fn connect(config: &Config, timeout: Duration) -> Result<SqlSession> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Error::Connection(error.to_string()))?;
         let (client, connection) = complete(&runtime, timeout, config.connect(NoTls))?;
         runtime.spawn(connection);
-        Ok(Session { transport: Transport::Library(Box::new((runtime, client))), timeout })
+        Ok(SqlSession { transport: SqlTransport::Library(Box::new((runtime, client))), timeout })
     }
 
     /// Prepares a session that opens a new connection for each query.
-    pub fn by_psql(cluster: &Cluster, conninfo: String, timeout: Duration) -> Session {
-        Session { transport: Transport::Psql { program: cluster.program_path("psql"), conninfo }, timeout }
+    pub fn by_psql(cluster: &PgCluster, conninfo: String, timeout: Duration) -> SqlSession {
+        SqlSession { transport: SqlTransport::Psql { program: cluster.program_path("psql"), conninfo }, timeout }
     }
 
     pub fn is_fallback(&self) -> bool {
-        matches!(self.transport, Transport::Psql { .. })
+        matches!(self.transport, SqlTransport::Psql { .. })
     }
 
     pub fn execute(&self, sql: &str) -> Result<()> {
@@ -126,7 +126,7 @@ impl Session {
 
     fn last_value(&self, sql: &str) -> Result<String> {
         match &self.transport {
-            Transport::Library(library) => {
+            SqlTransport::Library(library) => {
                 let (runtime, client) = &**library;
                 let messages = complete(runtime, self.timeout, client.simple_query(sql))?;
                 let value = messages.iter().rev().find_map(|message| match message {
@@ -135,8 +135,8 @@ impl Session {
                 });
                 Ok(value.unwrap_or_default().to_owned())
             }
-            Transport::Psql { program, conninfo } => {
-                let psql = Program::unprivileged(program).args(["-XAtqw", "-d", conninfo, "-c", sql]);
+            SqlTransport::Psql { program, conninfo } => {
+                let psql = ExternalProgram::unprivileged(program).args(["-XAtqw", "-d", conninfo, "-c", sql]);
                 match psql.timeout(self.timeout).output() {
                     Ok(output) => Ok(output.lines().next_back().unwrap_or_default().to_owned()),
                     Err(SystemError::Timeout { after, .. }) => Err(Error::Silent(after)),

@@ -1,12 +1,12 @@
 //! `conf.d/systole.conf`, and the lines of the user's configuration that would defeat it.
 
-use super::cluster::Cluster;
-use super::conf::{Configuration, Entry, Place, is_on, quote};
+use super::cluster::PgCluster;
+use super::conf::{ConfEntry, ConfLocation, PgConfiguration, is_on, quote};
 use super::error::Result;
-use super::finding::Finding;
-use super::session::Session;
+use super::finding::PgFinding;
+use super::session::SqlSession;
 use crate::files;
-use crate::store::Mark;
+use crate::store::DataMarker;
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -18,9 +18,9 @@ pub const DURABILITY: [&str; 3] = ["synchronous_commit", "fsync", "full_page_wri
 const NO_RESTORE: &str =
     "# An old primary must not fetch the new timeline from an archive before it is rewound.\nrestore_command = ''";
 
-pub fn template(cluster: &Cluster) -> String {
+pub fn template(cluster: &PgCluster) -> String {
     let [origin, role] =
-        [cluster.data.mark_path(Mark::Origin), cluster.role_file()].map(|path| quote(&path.to_string_lossy()));
+        [cluster.data.mark_path(DataMarker::Origin), cluster.role_file()].map(|path| quote(&path.to_string_lossy()));
     format!(
         "# Written by `systole replica setup`.
 listen_addresses = '*'
@@ -39,14 +39,14 @@ include_if_exists {role}
 }
 
 /// Restores a deleted settings file, and completes one from an earlier release. The user's edits stay.
-pub fn complete(cluster: &Cluster) -> Result<()> {
+pub fn complete(cluster: &PgCluster) -> Result<()> {
     let file = cluster.settings_file();
     if !file.exists() {
         files::write(&file, template(cluster), 0o644)?;
     }
     let edited = files::edit_lines(&file, |lines| {
         // Every process would log the missing file at every reload.
-        lines.retain(|line| !line.ends_with(b".origin'") || cluster.data.has(Mark::Origin));
+        lines.retain(|line| !line.ends_with(b".origin'") || cluster.data.has(DataMarker::Origin));
         if !lines.iter().any(|line| line.starts_with(b"restore_command")) {
             lines.insert(1, NO_RESTORE.into());
         }
@@ -59,13 +59,16 @@ pub fn complete(cluster: &Cluster) -> Result<()> {
 }
 
 /// Lists the user's lines that compete with the driver for the replication.
-pub fn conflicts<'a>(cluster: &Cluster, configuration: &'a Configuration) -> Vec<&'a Entry> {
-    conflicts_with(&[cluster.settings_file(), cluster.role_file(), cluster.data.mark_path(Mark::Origin)], configuration)
+pub fn conflicts<'a>(cluster: &PgCluster, configuration: &'a PgConfiguration) -> Vec<&'a ConfEntry> {
+    conflicts_with(
+        &[cluster.settings_file(), cluster.role_file(), cluster.data.mark_path(DataMarker::Origin)],
+        configuration,
+    )
 }
 
-fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a Configuration) -> Vec<&'a Entry> {
+fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a PgConfiguration) -> Vec<&'a ConfEntry> {
     let mut overrides = false;
-    let is_conflict = |entry: &&Entry| {
+    let is_conflict = |entry: &&ConfEntry| {
         if ours.contains(&entry.place.file) {
             overrides = true;
             return false;
@@ -92,7 +95,7 @@ fn conflicts_with<'a>(ours: &[PathBuf], configuration: &'a Configuration) -> Vec
 }
 
 /// Comments the conflicting lines out. The alternative is a database that is down, frozen or silently unprotected.
-pub fn disable_conflicts(cluster: &Cluster) -> Result<()> {
+pub fn disable_conflicts(cluster: &PgCluster) -> Result<()> {
     Ok(conflicts(cluster, &cluster.configuration()).iter().try_for_each(|entry| entry.place.disable())?)
 }
 
@@ -112,24 +115,24 @@ pub fn listens_on_new_addresses(addresses: &str) -> bool {
 }
 
 /// Finds what would break the replication at the next start or reload.
-pub fn review(cluster: &Cluster, configuration: &Configuration) -> Vec<Finding> {
+pub fn review(cluster: &PgCluster, configuration: &PgConfiguration) -> Vec<PgFinding> {
     if !configuration.entries.iter().any(|entry| entry.place.file == cluster.settings_file()) {
-        return vec![Finding::NotIncluded(cluster.settings_file())];
+        return vec![PgFinding::NotIncluded(cluster.settings_file())];
     }
-    let conflict = |entry: &Entry| Finding::Conflict { name: entry.name.clone(), place: entry.place.clone() };
+    let conflict = |entry: &ConfEntry| PgFinding::Conflict { name: entry.name.clone(), place: entry.place.clone() };
     let mut findings: Vec<_> = conflicts(cluster, configuration).into_iter().map(conflict).collect();
     if configuration.get("wal_level").is_some_and(|level| level.eq_ignore_ascii_case("minimal")) {
-        findings.push(Finding::Requires("wal_level = replica or logical"));
+        findings.push(PgFinding::Requires("wal_level = replica or logical"));
     }
     // A base backup needs two WAL senders, and the driver needs two when clients have taken all other connection slots.
     if configuration.number("max_wal_senders").is_some_and(|senders| senders < 4) {
-        findings.push(Finding::Requires("max_wal_senders = 4 or more"));
+        findings.push(PgFinding::Requires("max_wal_senders = 4 or more"));
     }
     if configuration.get("unix_socket_directories").is_some_and(|first| !first.trim_start().starts_with('/')) {
-        findings.push(Finding::Requires("a directory first in unix_socket_directories"));
+        findings.push(PgFinding::Requires("a directory first in unix_socket_directories"));
     }
     if !listens_on_new_addresses(configuration.get("listen_addresses").unwrap_or_default()) {
-        findings.push(Finding::NotListening);
+        findings.push(PgFinding::NotListening);
     }
     findings
 }
@@ -138,14 +141,14 @@ pub fn review(cluster: &Cluster, configuration: &Configuration) -> Vec<Finding> 
 #[derive(Debug, Deserialize)]
 pub struct RejectedLine {
     #[serde(flatten)]
-    pub place: Place,
+    pub place: ConfLocation,
     pub name: Option<String>,
     pub error: String,
     /// A syntax error or an unknown name makes the server ignore every reload.
     pub blocks_reload: bool,
 }
 
-pub fn rejected_lines(session: &Session) -> Result<Vec<RejectedLine>> {
+pub fn rejected_lines(session: &SqlSession) -> Result<Vec<RejectedLine>> {
     session.rows(
         "SELECT sourcefile AS file, sourceline AS line, lower(name) AS name, error, current_setting(name, true) IS NULL AS blocks_reload
          FROM pg_file_settings WHERE error IS NOT NULL AND sourcefile IS NOT NULL",
@@ -170,12 +173,12 @@ fn a_line_conflicts_by_its_value_and_its_place() {
         ("work_mem", "1GB", false, false),
     ] {
         let conflicts = [["user", "ours"], ["ours", "user"]].map(|order| {
-            let entry = |file: &str| Entry {
+            let entry = |file: &str| ConfEntry {
                 name: name.into(),
                 value: value.into(),
-                place: Place { file: file.into(), line: 1 },
+                place: ConfLocation { file: file.into(), line: 1 },
             };
-            let mut configuration = Configuration::default();
+            let mut configuration = PgConfiguration::default();
             configuration.entries.extend(order.map(entry));
             !conflicts_with(&["ours".into()], &configuration).is_empty()
         });

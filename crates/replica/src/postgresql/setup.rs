@@ -1,29 +1,30 @@
 //! `setup` puts a cluster under Systole, and `remove` makes it a plain cluster again.
 
 use super::backup::Backup;
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::conf::quote;
 use super::error::{Error, Result};
-use super::finding::Finding;
-use super::observation::Observation;
-use super::peer::Peer;
-use super::role::Role;
+use super::finding::PgFinding;
+use super::observation::ReplicationObservation;
+use super::peer::PeerServer;
+use super::role::ServerRole;
 use super::server::{self, CLEAN_SHUTDOWN, StartMode};
-use super::session::{PATIENT, Session};
+use super::session::{PATIENT, SqlSession};
 use super::settings::{self, STANDBY_NAMES};
 use super::{access, preflight, primary, process, rejoin, watermark};
-use crate::files::{self, Snapshot};
+use crate::files::{self, FileSnapshot};
 use crate::plan::OldData;
-use crate::protocol::{self, Request, print};
-use crate::store::Mark;
+use crate::protocol::{self, VerbEnvironment, print};
+use crate::store::DataMarker;
 
-pub fn setup(cluster: &Cluster, request: &Request) -> Result<()> {
+pub fn setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     if request.secret.is_empty() {
         return Err(Error::NoSecret);
     }
     // The settings alone prove nothing: they may have been copied from the peer.
-    let is_managed =
-        cluster.standby_signal().exists() || cluster.data.has(Mark::Incomplete) || Role::read(cluster).is_some();
+    let is_managed = cluster.standby_signal().exists()
+        || cluster.data.has(DataMarker::Incomplete)
+        || ServerRole::read(cluster).is_some();
     if cluster.is_set_up() && is_managed {
         refresh(cluster, request)?;
     } else {
@@ -35,7 +36,7 @@ pub fn setup(cluster: &Cluster, request: &Request) -> Result<()> {
     Ok(())
 }
 
-fn refuse(findings: Vec<Finding>) -> Result<()> {
+fn refuse(findings: Vec<PgFinding>) -> Result<()> {
     findings.iter().for_each(|finding| print(format_args!("error: {finding}")));
     if findings.is_empty() { Ok(()) } else { Err(Error::Preflight) }
 }
@@ -48,12 +49,12 @@ fn undone(cause: Error, undo: Result<()>) -> Error {
 }
 
 /// Repairs the settings, the password, the access rule and the role, without a restart.
-fn refresh(cluster: &Cluster, request: &Request) -> Result<()> {
+fn refresh(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     settings::complete(cluster)?;
     access::write_password(cluster, &request.secret)?;
     // A rule that the user has narrowed stays as it is.
-    let is_admitted = Session::local(cluster, PATIENT).and_then(|session| {
-        let peer = Observation::take(&session)?.peer_host().and_then(|host| host.parse().ok());
+    let is_admitted = SqlSession::local(cluster, PATIENT).and_then(|session| {
+        let peer = ReplicationObservation::take(&session)?.peer_host().and_then(|host| host.parse().ok());
         Ok(peer.is_some() && access::admits_peer(&access::rules(&session)?, peer))
     });
     if !is_admitted.unwrap_or(false) {
@@ -61,7 +62,7 @@ fn refresh(cluster: &Cluster, request: &Request) -> Result<()> {
     }
     process::reload(cluster);
     if primary::is_in_production(cluster)? {
-        return access::create_role(&Session::local(cluster, PATIENT)?, &request.secret);
+        return access::create_role(&SqlSession::local(cluster, PATIENT)?, &request.secret);
     }
     match cluster.lock() {
         Ok(_lock) if cluster.has_complete_data() => server::ensure_running(cluster, StartMode::HotStandby),
@@ -70,13 +71,13 @@ fn refresh(cluster: &Cluster, request: &Request) -> Result<()> {
     }
 }
 
-fn first_setup(cluster: &Cluster, request: &Request) -> Result<()> {
-    let origin = cluster.data.mark_path(Mark::Origin);
-    let snapshot = Snapshot::take([cluster.settings_file(), origin, cluster.password_file(), cluster.hba_file()])?;
+fn first_setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
+    let origin = cluster.data.mark_path(DataMarker::Origin);
+    let snapshot = FileSnapshot::take([cluster.settings_file(), origin, cluster.password_file(), cluster.hba_file()])?;
     access::write_password(cluster, &request.secret)?;
-    let peer = match Peer::find(cluster, request) {
+    let peer = match PeerServer::find(cluster, request) {
         // The peer is this node's own replica.
-        Ok(peer) if cluster.data.has(Mark::Origin) && !peer.is_primary => None,
+        Ok(peer) if cluster.data.has(DataMarker::Origin) && !peer.is_primary => None,
         // This includes a home node whose disk was replaced.
         Ok(peer) => Some(peer),
         Err(Error::PeerUnreachable { .. } | Error::PeerUnknown(_)) if request.is_home => None,
@@ -98,7 +99,7 @@ fn first_setup(cluster: &Cluster, request: &Request) -> Result<()> {
     }
 }
 
-fn write_settings(cluster: &Cluster) -> Result<()> {
+fn write_settings(cluster: &PgCluster) -> Result<()> {
     if !cluster.is_set_up() {
         print(format_args!("Writing {}.", cluster.settings_file().display()));
         files::write(&cluster.settings_file(), settings::template(cluster), 0o644)?;
@@ -106,7 +107,7 @@ fn write_settings(cluster: &Cluster) -> Result<()> {
     access::add_rule(cluster)
 }
 
-fn set_up_replica(cluster: &Cluster, peer: &Peer, snapshot: &Snapshot) -> Result<()> {
+fn set_up_replica(cluster: &PgCluster, peer: &PeerServer, snapshot: &FileSnapshot) -> Result<()> {
     let backup = Backup::take(cluster, peer, OldData::Replace)
         .map_err(|cause| undone(cause, snapshot.restore().map_err(Error::from)))?;
     // From here on a failure keeps the backup, which may have taken hours. The next setup continues with it.
@@ -119,11 +120,11 @@ fn set_up_replica(cluster: &Cluster, peer: &Peer, snapshot: &Snapshot) -> Result
 }
 
 /// Leaves the user's server a writable primary, until the daemon starts the group.
-fn set_up_origin(cluster: &Cluster, request: &Request, snapshot: &Snapshot) -> Result<()> {
+fn set_up_origin(cluster: &PgCluster, request: &VerbEnvironment, snapshot: &FileSnapshot) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)?;
-    let session = match Session::local(cluster, PATIENT) {
+    let session = match SqlSession::local(cluster, PATIENT) {
         Ok(session) => session,
-        Err(error) => return refuse(vec![Finding::CannotQuery(error.to_string())]),
+        Err(error) => return refuse(vec![PgFinding::CannotQuery(error.to_string())]),
     };
     refuse(preflight::server(cluster, &session)?)?;
     let had_role = access::role_exists(&session)?;
@@ -131,17 +132,22 @@ fn set_up_origin(cluster: &Cluster, request: &Request, snapshot: &Snapshot) -> R
         snapshot.restore()?;
         process::reload(cluster);
         server::ensure_running(cluster, StartMode::Plain)?;
-        if had_role { Ok(()) } else { access::drop_role(&Session::local(cluster, PATIENT)?) }
+        if had_role { Ok(()) } else { access::drop_role(&SqlSession::local(cluster, PATIENT)?) }
     };
     convert(cluster, request, session).map_err(|cause| undone(cause, undo()))
 }
 
-fn convert(cluster: &Cluster, request: &Request, session: Session) -> Result<()> {
+fn convert(cluster: &PgCluster, request: &VerbEnvironment, session: SqlSession) -> Result<()> {
     print("Creating the database role systole for replication and pg_rewind.");
     access::create_role(&session, &request.secret)?;
     access::write_password(cluster, &request.secret)?;
-    files::write(&cluster.data.mark_path(Mark::Origin), format!("{STANDBY_NAMES} = ''\n"), 0o644)?;
-    cluster.data.clear(&[Mark::Incomplete, Mark::Rewound, Mark::Replica, Mark::RebuildRequested])?;
+    files::write(&cluster.data.mark_path(DataMarker::Origin), format!("{STANDBY_NAMES} = ''\n"), 0o644)?;
+    cluster.data.clear(&[
+        DataMarker::Incomplete,
+        DataMarker::Rewound,
+        DataMarker::Replica,
+        DataMarker::RebuildRequested,
+    ])?;
     if !cluster.value_at_start(STANDBY_NAMES)?.is_empty() {
         // Settings that an earlier release left here would freeze all commits.
         files::remove(&cluster.settings_file())?;
@@ -158,7 +164,7 @@ fn convert(cluster: &Cluster, request: &Request, session: Session) -> Result<()>
     Ok(())
 }
 
-fn restart(cluster: &Cluster, mut session: Session) -> Result<()> {
+fn restart(cluster: &PgCluster, mut session: SqlSession) -> Result<()> {
     // Run a checkpoint while clients can still work, so that the shutdown checkpoint is short.
     session.timeout = CLEAN_SHUTDOWN;
     session.execute("CHECKPOINT")?;
@@ -166,7 +172,7 @@ fn restart(cluster: &Cluster, mut session: Session) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)
 }
 
-pub fn remove(cluster: &Cluster, request: &Request) -> Result<()> {
+pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let id = cluster.id();
     if !cluster.is_set_up() {
         print(format_args!("PostgreSQL {id} is not set up for Systole. Nothing was changed."));
@@ -179,7 +185,7 @@ pub fn remove(cluster: &Cluster, request: &Request) -> Result<()> {
             primary::start(cluster)?;
         }
         primary::alone(cluster)?;
-        access::drop_role(&Session::local(cluster, PATIENT)?)?;
+        access::drop_role(&SqlSession::local(cluster, PATIENT)?)?;
         files::remove(&cluster.standby_signal())?;
     } else {
         primary::demote(cluster)?;
@@ -189,8 +195,8 @@ pub fn remove(cluster: &Cluster, request: &Request) -> Result<()> {
     access::remove_rule(cluster)?;
     files::remove(&cluster.password_file())?;
     files::remove(&cluster.settings_file())?;
-    cluster.data.clear(&Mark::ALL)?;
-    Role::release(cluster)?;
+    cluster.data.clear(&DataMarker::ALL)?;
+    ServerRole::release(cluster)?;
     if request.is_current {
         process::reload(cluster);
         print(format_args!("PostgreSQL {id} is a plain, writable cluster. Point clients at this node's own address."));
@@ -205,7 +211,7 @@ pub fn remove(cluster: &Cluster, request: &Request) -> Result<()> {
 
 /// Preserves the `listen_addresses` of the setup. Clients may depend on it, and would be locked out at the next
 /// restart.
-fn keep_listening(cluster: &Cluster) -> Result<()> {
+fn keep_listening(cluster: &PgCluster) -> Result<()> {
     let file = cluster.etc.join("conf.d/listen_addresses.conf");
     let configuration = cluster.configuration();
     let ours = configuration.entry("listen_addresses").filter(|entry| entry.place.file == cluster.settings_file());

@@ -1,10 +1,10 @@
 //! Finds the libraries and locales that the databases need, and that the replica's machine lacks or has in another version.
 //! Replication works without them, so they would be missed only after a failover.
 
-use super::cluster::Cluster;
+use super::cluster::PgCluster;
 use super::error::{Error, Result};
-use super::finding::Finding;
-use super::session::{PROMPT, Session};
+use super::finding::PgFinding;
+use super::session::{PROMPT, SqlSession};
 use crate::files;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -48,16 +48,16 @@ impl LibraryPath {
     }
 }
 
-pub fn differences(cluster: &Cluster, local: &Session, primary: &Session) -> Result<Vec<Finding>> {
+pub fn differences(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession) -> Result<Vec<PgFinding>> {
     let ours = preloaded(local)?;
     let missing = preloaded(primary)?.into_iter().filter(|name| !ours.contains(name));
-    let mut findings: Vec<_> = missing.map(Finding::NotPreloaded).collect();
+    let mut findings: Vec<_> = missing.map(PgFinding::NotPreloaded).collect();
     findings.extend(first_affected_database(cluster, local, primary)?);
     Ok(findings)
 }
 
 /// The setting is hidden from a role that an earlier release created, until setup runs again.
-fn preloaded(session: &Session) -> Result<Vec<String>> {
+fn preloaded(session: &SqlSession) -> Result<Vec<String>> {
     let list: Option<String> =
         session.value("SELECT setting FROM pg_settings WHERE name = 'shared_preload_libraries'")?;
     Ok(library_names(&list.unwrap_or_default()))
@@ -69,7 +69,7 @@ fn library_names(list: &str) -> Vec<String> {
 }
 
 /// Returns the version of each collation provider. The nodes have the same catalog, so both sample the same collations.
-fn collation_versions(cluster: &Cluster, session: &Session) -> Result<BTreeMap<String, String>> {
+fn collation_versions(cluster: &PgCluster, session: &SqlSession) -> Result<BTreeMap<String, String>> {
     let mut samples =
         "SELECT collprovider AS provider, pg_collation_actual_version(min(oid)) AS version FROM pg_collation
         WHERE collversion IS NOT NULL GROUP BY 1"
@@ -84,17 +84,17 @@ fn collation_versions(cluster: &Cluster, session: &Session) -> Result<BTreeMap<S
     ))
 }
 
-fn first_affected_database(cluster: &Cluster, local: &Session, primary: &Session) -> Result<Option<Finding>> {
+fn first_affected_database(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession) -> Result<Option<PgFinding>> {
     // A failover changes nothing about an extension that the primary lacks too.
     let available: Vec<String> = primary.value("ARRAY(SELECT name FROM pg_available_extensions)")?;
     let path: LibraryPath = local.row(
         "SELECT setting AS libdir, current_setting('dynamic_library_path') AS search FROM pg_config WHERE name = 'PKGLIBDIR'",
     )?;
     let (ours, theirs) = (collation_versions(cluster, local)?, collation_versions(cluster, primary)?);
-    let examine = |database: String| -> Result<Option<Finding>> {
-        let session = match Session::in_database(cluster, &database, PROMPT) {
+    let examine = |database: String| -> Result<Option<PgFinding>> {
+        let session = match SqlSession::in_database(cluster, &database, PROMPT) {
             Err(Error::Server { code: SqlState::INTERNAL_ERROR | SqlState::INVALID_PARAMETER_VALUE, message }) => {
-                return Ok(Some(Finding::DatabaseUnusable { database, cause: message }));
+                return Ok(Some(PgFinding::DatabaseUnusable { database, cause: message }));
             }
             session => session?,
         };
@@ -102,14 +102,14 @@ fn first_affected_database(cluster: &Cluster, local: &Session, primary: &Session
         let is_missing =
             |library: &ExtensionLibrary| available.contains(&library.extension) && !path.has(&library.name);
         if let Some(ExtensionLibrary { extension, name }) = libraries.into_iter().find(is_missing) {
-            return Ok(Some(Finding::MissingExtension { extension, database, library: name }));
+            return Ok(Some(PgFinding::MissingExtension { extension, database, library: name }));
         }
         for provider in session.value::<Vec<String>>(INDEX_PROVIDERS)? {
             if let (Some(local), Some(primary)) = (ours.get(&provider).cloned(), theirs.get(&provider).cloned())
                 && local != primary
             {
                 let library = if provider == "i" { "ICU" } else { "libc" };
-                return Ok(Some(Finding::CollationDiffers { library, local, primary, database }));
+                return Ok(Some(PgFinding::CollationDiffers { library, local, primary, database }));
             }
         }
         Ok(None)

@@ -47,20 +47,22 @@ impl<'de> serde::Deserialize<'de> for Lsn {
 
 /// The timelines that a log has passed through, each with the position at which it ends.
 #[derive(Debug, Clone)]
-pub struct History(pub Vec<(u32, Lsn)>);
+pub struct TimelineHistory(pub Vec<(u32, Lsn)>);
 
-impl History {
+impl TimelineHistory {
     /// Joins the text of a timeline's history file and that timeline itself.
-    pub fn new(file: &str, timeline: u32, end: Lsn) -> History {
+    pub fn new(file: &str, timeline: u32, end: Lsn) -> TimelineHistory {
         let ancestors = file.lines().filter_map(|line| {
             let mut words = line.split_whitespace();
             Some((words.next()?.parse().ok()?, Lsn::parse(words.next()?)?))
         });
-        History(ancestors.chain([(timeline, end)]).map(|(timeline, until)| (timeline, until.min(end))).collect())
+        TimelineHistory(
+            ancestors.chain([(timeline, end)]).map(|(timeline, until)| (timeline, until.min(end))).collect(),
+        )
     }
 
     /// Returns the position up to which two histories agree.
-    pub fn common_end(&self, other: &History) -> Lsn {
+    pub fn common_end(&self, other: &TimelineHistory) -> Lsn {
         let mut common = Lsn(0);
         for (ours, theirs) in self.0.iter().zip(&other.0).take_while(|(ours, theirs)| ours.0 == theirs.0) {
             common = ours.1.min(theirs.1);
@@ -120,10 +122,10 @@ impl Wal {
         self.segments().into_iter().rfind(has_byte).ok_or(Error::MissingWal(byte))
     }
 
-    pub fn history(&self, end: Lsn) -> Result<History> {
+    pub fn history(&self, end: Lsn) -> Result<TimelineHistory> {
         let timeline = self.segment_at(end.previous())?.timeline;
         let file = files::read_text(self.directory.join(format!("{timeline:08X}.history"))).unwrap_or_default();
-        Ok(History::new(&file, timeline, end))
+        Ok(TimelineHistory::new(&file, timeline, end))
     }
 
     /// Returns whether the bytes between two positions are less than one record, as when a primary dies while it sends.
@@ -160,7 +162,7 @@ mod tests {
 
     #[test]
     fn histories_agree_up_to_their_first_difference() {
-        let primary = History::new("1\t0/100\tno target\n\n# comment\n2\t0/200\tno target\n", 3, Lsn(0x300));
+        let primary = TimelineHistory::new("1\t0/100\tno target\n\n# comment\n2\t0/200\tno target\n", 3, Lsn(0x300));
         for (file, timeline, end, common) in [
             ("", 1, 0x80, 0x80),
             ("", 1, 0x180, 0x100),
@@ -169,7 +171,11 @@ mod tests {
             ("1 0/100", 4, 0x200, 0x100),
             ("1 0/100\n2 0/200", 3, 0x400, 0x300),
         ] {
-            assert_eq!(History::new(file, timeline, Lsn(end)).common_end(&primary), Lsn(common), "{file} {end}");
+            assert_eq!(
+                TimelineHistory::new(file, timeline, Lsn(end)).common_end(&primary),
+                Lsn(common),
+                "{file} {end}"
+            );
         }
         assert_eq!(primary.switch_before(Lsn(0x200)), Lsn(0x100));
     }

@@ -3,8 +3,8 @@
 //! The daemon restarts a failed primary in place. If somebody has put a backup or a snapshot there meanwhile, only this shows it.
 //! After a reboot the daemon compares the positions of both nodes instead.
 
-use super::cluster::Cluster;
-use super::control::Control;
+use super::cluster::PgCluster;
+use super::control::ControlFile;
 use super::error::{Error, Result};
 use super::wal::{Lsn, Wal};
 use crate::account::as_root;
@@ -13,13 +13,13 @@ use crate::files;
 const FILE: &str = "reached";
 const IDENTITY: &str = "identity";
 
-pub fn read(cluster: &Cluster) -> Option<Lsn> {
+pub fn read(cluster: &PgCluster) -> Option<Lsn> {
     Lsn::parse(&files::read_text(cluster.runtime_file(FILE)).ok()?)
 }
 
-pub fn raise(cluster: &Cluster, flushed: Lsn) {
+pub fn raise(cluster: &PgCluster, flushed: Lsn) {
     if !cluster.runtime_file(IDENTITY).exists()
-        && let Ok(control) = Control::read(cluster)
+        && let Ok(control) = ControlFile::read(cluster)
     {
         let _ = as_root(|| files::write(&cluster.runtime_file(IDENTITY), control.identity, 0o644));
     }
@@ -29,14 +29,14 @@ pub fn raise(cluster: &Cluster, flushed: Lsn) {
     }
 }
 
-pub fn clear(cluster: &Cluster) -> Result<()> {
+pub fn clear(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| [FILE, IDENTITY].iter().try_for_each(|name| files::remove(&cluster.runtime_file(name))))?)
 }
 
 /// Fails if the data directory holds another database, as after `initdb`.
-pub fn verify_identity(cluster: &Cluster) -> Result<()> {
+pub fn verify_identity(cluster: &PgCluster) -> Result<()> {
     let Ok(known) = files::read_text(cluster.runtime_file(IDENTITY)) else { return Ok(()) };
-    if Control::read(cluster).is_ok_and(|control| control.identity != known) {
+    if ControlFile::read(cluster).is_ok_and(|control| control.identity != known) {
         Err(Error::OtherDatabase)
     } else {
         Ok(())
@@ -44,7 +44,7 @@ pub fn verify_identity(cluster: &Cluster) -> Result<()> {
 }
 
 /// Fails if the local WAL ends before a whole record that this node had flushed.
-pub fn verify(cluster: &Cluster, wal: &Wal, end: Lsn) -> Result<()> {
+pub fn verify(cluster: &PgCluster, wal: &Wal, end: Lsn) -> Result<()> {
     match read(cluster) {
         Some(reached) if !wal.is_partial_record(end, reached) => Err(Error::WentBack { end, reached }),
         _ => Ok(()),

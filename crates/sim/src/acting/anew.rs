@@ -2,10 +2,10 @@
 //! received.
 
 use crate::clock::{MS, SECOND};
-use crate::network::Recorded;
-use crate::world::{Happening, World};
+use crate::network::CapturedFrame;
+use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::VecDeque;
-use systole_core::{Body, Message};
+use systole_core::{Message, MessageBody};
 
 /// The attacker records the responses for this long after each start.
 const KEPT_NS: u64 = 4 * SECOND;
@@ -14,39 +14,39 @@ const FAR: u64 = 1000;
 
 /// The heartbeats that peers sent to one node, each with the sequence number that it acknowledges.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Answers {
-    recorded: VecDeque<(u64, Recorded)>,
+pub(crate) struct RecordedResponses {
+    recorded: VecDeque<(u64, CapturedFrame)>,
     /// The frames that are waiting to be replayed.
-    played: VecDeque<(u64, Recorded)>,
+    played: VecDeque<(u64, CapturedFrame)>,
     /// When the node was last reverted.
     pub(crate) lost_at: Option<u64>,
 }
 
-impl Answers {
+impl RecordedResponses {
     /// Clears the recording for a new incarnation.
     pub(crate) fn begin(&mut self) {
         self.recorded.clear();
     }
 }
 
-impl World {
+impl SimWorld {
     /// Records a heartbeat for each recently started node that it acknowledges.
-    pub(crate) fn keep_answer(&mut self, said: &Message, recorded: &Recorded) {
-        let Body::Status { beat: Some(beat), .. } = &said.body else { return };
+    pub(crate) fn record_response(&mut self, said: &Message, recorded: &CapturedFrame) {
+        let MessageBody::Status { beat: Some(beat), .. } = &said.body else { return };
         for (answers, node) in self.answers.iter_mut().zip(&self.nodes) {
             if node.core.is_some() && self.now - node.booted_at < KEPT_NS {
-                let named = beat.hears.iter().find(|hears| hears.node == node.name);
+                let named = beat.acks.iter().find(|hears| hears.node == node.name);
                 answers.recorded.extend(named.map(|hears| (hears.sequence.0, recorded.clone())));
             }
         }
     }
 
     /// Cuts a node's power, and reverts its disk and wall clock so that it reuses its current generation.
-    pub(crate) fn begin_anew(&mut self, index: usize, back_after: u64) {
+    pub(crate) fn revert_node(&mut self, index: usize, back_after: u64) {
         let Some(generation) = self.nodes[index].generation_in_force() else { return };
         self.answers[index].played = std::mem::take(&mut self.answers[index].recorded);
         self.power_cut(index, Some(back_after));
-        self.tell(|w| {
+        self.trace(|w| {
             format!("{}: disk and clock are reverted, and old responses will be replayed", w.nodes[index].name)
         });
         self.oracle.forgets(index, self.now);
@@ -62,12 +62,14 @@ impl World {
     }
 
     /// Replays the recorded responses that match a message which the node has just sent.
-    pub(crate) fn play_answers(&mut self, index: usize, said: &Message) {
+    pub(crate) fn replay_responses(&mut self, index: usize, said: &Message) {
         let newest = said.sequence.map_or(0, |number| number.0);
-        let fits = |(named, _): &(u64, Recorded)| *named <= newest || *named > newest + FAR;
+        let fits = |(named, _): &(u64, CapturedFrame)| *named <= newest || *named > newest + FAR;
         while self.answers[index].played.front().is_some_and(fits) {
-            let Some((_, Recorded { from, link, parcel, .. })) = self.answers[index].played.pop_front() else { return };
-            self.push(self.now + MS, Happening::Arrive { from, to: index, link, parcel });
+            let Some((_, CapturedFrame { from, link, parcel, .. })) = self.answers[index].played.pop_front() else {
+                return;
+            };
+            self.push(self.now + MS, ScheduledEvent::Arrive { from, to: index, link, parcel });
         }
     }
 }

@@ -1,32 +1,32 @@
 //! Simulated attacks: replayed, forged and malformed frames, cloned nodes, and wrong keys.
 
 use crate::clock::{MS, SECOND};
-use crate::network::{Recorded, strange_keys};
+use crate::network::{CapturedFrame, attacker_keys};
 use crate::run::nanos;
-use crate::world::{Happening, World};
+use crate::world::{ScheduledEvent, SimWorld};
 use std::sync::Arc;
-use systole_core::message::Hold;
-use systole_core::{Body, Generation, Input, Message, NodeState, Sequence, Uuid};
-use systole_wire::{Keys, Stamp, encode_net, encode_text, message};
+use systole_core::message::LegacyGroupSet;
+use systole_core::{Generation, Input, Message, MessageBody, NodeState, Sequence, Uuid};
+use systole_wire::{KeyRing, MessageStamp, encode_net, encode_text, message};
 
 /// The number of frames in one attack.
 const AT_ONCE: usize = 20;
 
-impl World {
+impl SimWorld {
     pub(crate) fn keepalive_ns(&self) -> u64 {
         nanos(self.plan.timing().keepalive())
     }
 
     /// Replays recorded frames on their original links. None of them may cause an action.
     pub(crate) fn replay(&mut self, to: usize, unheard: bool) {
-        self.tell(|w| format!("{}: receives replayed frames", w.nodes[to].name));
+        self.trace(|w| format!("{}: receives replayed frames", w.nodes[to].name));
         // Not even the guard can tell a frame that was never delivered from a new one.
         self.oracle.forged_at[to] = Some(self.now);
         // Run due timers first, so that their effects are not blamed on the replay.
         self.input(to, Input::Tick);
         for _ in 0..AT_ONCE {
             let place = self.random.index(self.recorded.len());
-            let wanted = |r: &&Recorded| r.from != to && (!unheard || r.unheard);
+            let wanted = |r: &&CapturedFrame| r.from != to && (!unheard || r.unheard);
             let Some(recorded) = self.recorded.get(place).filter(wanted).cloned() else { continue };
             self.arrive(recorded.from, to, recorded.link, recorded.parcel);
         }
@@ -36,26 +36,27 @@ impl World {
     pub(crate) fn replay_newborn(&mut self, to: usize) {
         self.kill_heart(to);
         for turn in 1..12 {
-            self.push(self.now + turn * 500 * MS, Happening::Replayed { to });
+            self.push(self.now + turn * 500 * MS, ScheduledEvent::Replayed { to });
         }
     }
 
     /// Forges a node's newest message with the right key, and a generation or sequence number far ahead.
     pub(crate) fn forge(&mut self, from: usize, to: usize, life: bool) {
-        let Some(mut forged) = self.said_last[from].clone() else { return };
-        self.tell(|w| format!("{}: receives a forged message from {}", w.nodes[to].name, w.nodes[from].name));
+        let Some(mut forged) = self.last_sent[from].clone() else { return };
+        self.trace(|w| format!("{}: receives a forged message from {}", w.nodes[to].name, w.nodes[from].name));
         if life {
             forged.generation = forged.generation.map(|g| Generation(g.0 + 1_000_000));
         } else {
             forged.sequence = forged.sequence.map(|s| Sequence(s.0.saturating_add(1_000_000)));
         }
         self.oracle.forged(to, from, &forged, self.now);
-        self.slip_in(from, to, &forged);
+        self.inject(from, to, &forged);
     }
 
     /// Sends a heartbeat from a clone, which has the node's name but another UUID.
-    pub(crate) fn clone_speaks(&mut self, node: usize) {
-        let Some(mut said) = self.said_last[node].clone().filter(|m| matches!(m.body, Body::Status { .. })) else {
+    pub(crate) fn send_from_clone(&mut self, node: usize) {
+        let Some(mut said) = self.last_sent[node].clone().filter(|m| matches!(m.body, MessageBody::Status { .. }))
+        else {
             return;
         };
         self.oracle.cloned_at[node] = Some(self.now);
@@ -63,14 +64,14 @@ impl World {
         said.generation = said.generation.map(|g| Generation(g.0 - 1));
         said.sequence = Some(Sequence(self.now / MS + 1));
         for to in 0..self.nodes.len() {
-            self.slip_in(node, to, &said);
+            self.inject(node, to, &said);
         }
     }
 
     /// Forges disruptive messages with a wrong key. All of them must be rejected.
     pub(crate) fn forge_keyless(&mut self, from: usize, to: usize) {
-        let Some(said) = self.said_last[from].clone() else { return };
-        self.tell(|w| {
+        let Some(said) = self.last_sent[from].clone() else { return };
+        self.trace(|w| {
             format!(
                 "{}: receives messages from {} that were forged without the key",
                 w.nodes[to].name, w.nodes[from].name
@@ -78,24 +79,24 @@ impl World {
         });
         let key = self.plan.groups().first().map(|group| group.key.clone()).unwrap_or_default();
         let bodies = [
-            Body::ShutDone,
-            Body::AskResources { hold: Hold::All, info: "me".into() },
-            Body::Takeover { hold: Hold::All },
-            Body::IpRequest { key },
-            Body::YouAreDead,
-            Body::Status { state: NodeState::Dead, deadtime_ms: Some(1), flow_control: true, beat: None },
-            Body::Starting,
+            MessageBody::ShutDone,
+            MessageBody::AskResources { hold: LegacyGroupSet::All, info: "me".into() },
+            MessageBody::Takeover { hold: LegacyGroupSet::All },
+            MessageBody::IpRequest { key },
+            MessageBody::YouAreDead,
+            MessageBody::Status { state: NodeState::Dead, deadtime_ms: Some(1), flow_control: true, beat: None },
+            MessageBody::Starting,
         ];
-        let keys = strange_keys();
+        let keys = attacker_keys();
         for body in bodies {
             let sequence = said.sequence.map(|s| Sequence(s.0.saturating_add(1 + self.random.below(10))));
-            self.slip_in_with(&keys, from, to, &Message { sequence, body, ..said.clone() });
+            self.inject_with(&keys, from, to, &Message { sequence, body, ..said.clone() });
         }
     }
 
     /// Delivers truncated, extended and corrupted frames.
     pub(crate) fn malform(&mut self, to: usize) {
-        self.tell(|w| format!("{}: receives malformed frames", w.nodes[to].name));
+        self.trace(|w| format!("{}: receives malformed frames", w.nodes[to].name));
         for _ in 0..AT_ONCE {
             let place = self.random.index(self.recorded.len());
             let Some(recorded) = self.recorded.get(place).filter(|r| r.from != to).cloned() else { continue };
@@ -122,7 +123,7 @@ impl World {
     }
 
     /// The keys that a node has.
-    pub(crate) fn keys_of(&self, index: usize) -> Arc<Keys> {
+    pub(crate) fn keys_of(&self, index: usize) -> Arc<KeyRing> {
         if self.nodes[index].wrong_key > 0 { self.wrong_keys.clone() } else { self.keys.clone() }
     }
 
@@ -131,19 +132,19 @@ impl World {
         (self.nodes[one].wrong_key > 0) == (self.nodes[other].wrong_key > 0)
     }
 
-    fn slip_in(&mut self, from: usize, to: usize, said: &Message) {
+    fn inject(&mut self, from: usize, to: usize, said: &Message) {
         let keys = self.keys.clone();
-        self.slip_in_with(&keys, from, to, said);
+        self.inject_with(&keys, from, to, said);
     }
 
-    fn slip_in_with(&mut self, keys: &Keys, from: usize, to: usize, said: &Message) {
-        let stamp = Stamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
+    fn inject_with(&mut self, keys: &KeyRing, from: usize, to: usize, said: &Message) {
+        let stamp = MessageStamp { sent_at_s: self.wall_s(from), load: "0.00 0.00 0.00 1/100 1000".into(), ttl: 3 };
         let Ok(frame) = message::encode(said, &stamp) else { return };
         let link = self.random.index(self.links.len());
         let bytes = match self.links[link].1 {
-            crate::network::Medium::Lan => encode_net(&frame, keys),
-            crate::network::Medium::Serial { .. } => encode_text(&frame, keys),
+            crate::network::SimLinkKind::Lan => encode_net(&frame, keys),
+            crate::network::SimLinkKind::Serial { .. } => encode_text(&frame, keys),
         };
-        self.push(self.now + SECOND / 1000, Happening::Arrive { from, to, link, parcel: bytes.into() });
+        self.push(self.now + SECOND / 1000, ScheduledEvent::Arrive { from, to, link, parcel: bytes.into() });
     }
 }

@@ -1,27 +1,27 @@
 //! Simulated fence devices. They are connected to the first network.
 
 use crate::clock::SECOND;
-use crate::network::Medium;
+use crate::network::SimLinkKind;
 use crate::oracle::Invariant;
-use crate::script::FenceFault;
-use crate::world::{Happening, World};
-use systole_core::readiness::{Check, FencePoll, SwitchTest};
-use systole_core::{Condition, Input, NodeName, Reply};
+use crate::script::SimFenceFault;
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
+use systole_core::{GroupCondition, Input, NetworkResponse, NodeName};
 
 /// A machine that was switched off and on again is back after this time.
 const BOOT: u64 = 30 * SECOND;
 const NO_ANSWER: &str = "the fence device does not respond";
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shot {
+pub(crate) struct SimFenceRequest {
     pub(crate) node: usize,
     hands_life: u64,
     at: usize,
     shoot: bool,
 }
 
-impl World {
-    pub(crate) fn break_fence(&mut self, node: usize, fault: FenceFault, on: bool) {
+impl SimWorld {
+    pub(crate) fn break_fence(&mut self, node: usize, fault: SimFenceFault, on: bool) {
         if on {
             self.fence_faults.push((node, fault));
         } else if let Some(index) = self.fence_faults.iter().position(|active| *active == (node, fault)) {
@@ -30,21 +30,25 @@ impl World {
     }
 
     fn has_wrong_plug(&self, victim: usize) -> bool {
-        self.fence_faults.contains(&(victim, FenceFault::WrongPlug))
+        self.fence_faults.contains(&(victim, SimFenceFault::WrongPlug))
     }
 
-    fn switch_test(&self, victim: usize) -> SwitchTest {
-        if self.has_wrong_plug(victim) { SwitchTest::Failed("the node stayed on".into()) } else { SwitchTest::Passed }
+    fn switch_test(&self, victim: usize) -> FenceTestResult {
+        if self.has_wrong_plug(victim) {
+            FenceTestResult::Failed("the node stayed on".into())
+        } else {
+            FenceTestResult::Passed
+        }
     }
 
     fn reaches_fence(&self, node: usize, victim: usize) -> bool {
-        let network = self.links.iter().position(|(_, medium)| *medium == Medium::Lan);
+        let network = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
         network.is_none_or(|link| self.is_reached(node, link))
-            && !self.fence_faults.contains(&(victim, FenceFault::Down))
+            && !self.fence_faults.contains(&(victim, SimFenceFault::Down))
     }
 
     /// The evidence for the fences of that node's peers, which the hands process adds to a status.
-    pub(crate) fn fence_checks(&self, node: usize) -> Vec<Check> {
+    pub(crate) fn fence_checks(&self, node: usize) -> Vec<SafeguardCheck> {
         let is_fenced = |victim: &usize| self.nodes[node].settings.fenced.contains(&self.nodes[*victim].name);
         let check = |victim: usize| {
             let name = &self.nodes[victim].name;
@@ -53,19 +57,19 @@ impl World {
             } else {
                 FencePoll::Failed { why: NO_ANSWER.to_owned() }
             };
-            Check::of_fence(format!("the fence of {name}"), name, &self.switch_test(victim), poll)
+            SafeguardCheck::of_fence(format!("the fence of {name}"), name, &self.switch_test(victim), poll)
         };
         (0..self.nodes.len()).filter(|victim| *victim != node).filter(is_fenced).map(check).collect()
     }
 
-    pub(crate) fn ask_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
+    pub(crate) fn request_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
         let Some(at) = self.nodes.iter().position(|other| other.name == *victim) else { return };
-        let (hands_life, takes) = (self.nodes[node].hands_life, self.duration(200, 2000));
-        self.push(self.now + takes, Happening::Fence(Shot { node, hands_life, at, shoot }));
+        let (hands_life, takes) = (self.nodes[node].hands_incarnation, self.duration(200, 2000));
+        self.push(self.now + takes, ScheduledEvent::Fence(SimFenceRequest { node, hands_life, at, shoot }));
     }
 
-    pub(crate) fn end_shot(&mut self, Shot { node, hands_life, at, shoot }: Shot) {
-        if self.nodes[node].hands_life != hands_life {
+    pub(crate) fn finish_fence(&mut self, SimFenceRequest { node, hands_life, at, shoot }: SimFenceRequest) {
+        if self.nodes[node].hands_incarnation != hands_life {
             return;
         }
         let failed_test = self.switch_test(at).failure();
@@ -73,27 +77,27 @@ impl World {
         let off = match on {
             _ if let Some(why) = &failed_test => Err(why.as_str()),
             _ if !self.reaches_fence(node, at) => Err(NO_ANSWER),
-            false if self.plan.dark_boards => Err("the fence device has lost power too"),
+            false if self.plan.fences_share_power => Err("the fence device has lost power too"),
             true if !shoot => Err("the fence device reports that the node is on"),
             _ => Ok(()),
         };
         if on && off.is_ok() && !self.has_wrong_plug(at) {
-            self.tell(|w| format!("{}: is fenced by {}", w.nodes[at].name, w.nodes[node].name));
+            self.trace(|w| format!("{}: is fenced by {}", w.nodes[at].name, w.nodes[node].name));
             self.power_cut(at, Some(BOOT));
         }
         let (victim, off) = (self.nodes[at].name.clone(), off.map_err(str::to_owned));
-        self.input(node, Input::Reply(Reply::Fenced { node: victim, off }));
+        self.input(node, Input::Reply(NetworkResponse::Fenced { node: victim, off }));
     }
 
     /// Checks D2: a group without a replica is not started while it runs on a node that has a fence device.
-    pub(crate) fn judge_fenced(&mut self, index: usize, group: usize) {
+    pub(crate) fn check_fenced(&mut self, index: usize, group: usize) {
         let fenced = |other: &usize| self.nodes[index].settings.fenced.contains(&self.nodes[*other].name);
-        let runs = |other: &usize| self.nodes[*other].resources[group].found == Condition::Running;
-        let first = self.nodes[index].resources[group].found == Condition::Stopped;
-        let excused = self.plan.groups()[group].copy.is_some() || self.data[group].excused;
+        let runs = |other: &usize| self.nodes[*other].resources[group].found == GroupCondition::Running;
+        let first = self.nodes[index].resources[group].found == GroupCondition::Stopped;
+        let excused = self.plan.groups()[group].replica.is_some() || self.data[group].excused;
         if first && !excused && (0..self.nodes.len()).filter(|other| *other != index).filter(fenced).any(|o| runs(&o)) {
             let what = format!("{} starts group {group}, which still runs on an unfenced node", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::D2, self.now, what);
+            self.oracle.violate(Invariant::D2, self.now, what);
         }
     }
 }

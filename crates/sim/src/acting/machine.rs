@@ -1,33 +1,33 @@
 //! Actions on a whole node: freezes, damaged state files, clock steps, reloads and manual interference.
 
 use crate::clock::{MS, SECOND};
-use crate::script::Harm;
-use crate::world::World;
-use systole_core::{Ask, Condition, Failback, Input};
+use crate::script::StateDamage;
+use crate::world::SimWorld;
+use systole_core::{ClusterRequest, Failback, GroupCondition, Input};
 
 /// The correct wall-clock time at the start of a simulation, in Unix seconds.
 const BEGINNING_S: u64 = 1_700_000_000;
 
-impl World {
+impl SimWorld {
     /// Returns a node's wall-clock time in Unix seconds.
     pub(crate) fn wall_s(&self, index: usize) -> u64 {
         (BEGINNING_S + self.now / SECOND).saturating_add_signed(self.nodes[index].wall_error_s)
     }
 
-    pub(crate) fn harm(&mut self, index: usize, harm: Harm) {
-        self.tell(|w| format!("{}: persistent state is damaged: {harm:?}", w.nodes[index].name));
+    pub(crate) fn damage_state(&mut self, index: usize, harm: StateDamage) {
+        self.trace(|w| format!("{}: persistent state is damaged: {harm:?}", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
         self.witness.misled = true;
         match harm {
-            Harm::Lost => self.forget_rights(index),
-            Harm::Old => self.excuse_data(),
-            Harm::LogTail => self.lose_log_tail(index),
-            Harm::Torn => {}
+            StateDamage::Lost => self.forget_grants(index),
+            StateDamage::Old => self.excuse_data(),
+            StateDamage::LogTail => self.lose_log_tail(index),
+            StateDamage::Torn => {}
         }
         let place = self.random.index(self.nodes.len());
         let node = &mut self.nodes[index];
         match harm {
-            Harm::Lost => {
+            StateDamage::Lost => {
                 node.disk.generation = 0;
                 node.disk.peers.clear();
                 (node.disk.pause, node.disk.agreed) = (None, None);
@@ -35,17 +35,17 @@ impl World {
                 // The node's UUID is stored in one of the lost files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
             }
-            Harm::Torn => match node.disk.peers.keys().nth(place).cloned() {
+            StateDamage::Torn => match node.disk.peers.keys().nth(place).cloned() {
                 Some(peer) => drop(node.disk.peers.remove(&peer)),
                 None => node.disk.generation = 0,
             },
-            Harm::LogTail => {}
-            Harm::Old => node.disk = node.backup.clone(),
+            StateDamage::LogTail => {}
+            StateDamage::Old => node.disk = node.backup.clone(),
         }
     }
 
     pub(crate) fn step_clock(&mut self, index: usize, seconds: i64) {
-        self.tell(|w| format!("{}: its wall clock steps by {seconds} s", w.nodes[index].name));
+        self.trace(|w| format!("{}: its wall clock steps by {seconds} s", w.nodes[index].name));
         self.oracle.forgets(index, self.now);
         let node = &mut self.nodes[index];
         node.wall_error_s = node.wall_error_s.saturating_add(seconds);
@@ -61,7 +61,7 @@ impl World {
         node.frozen = Some((now, told));
         node.paused_until = Some(now + span);
         node.away_at = Some(now);
-        self.tell(|w| format!("{}: freezes for {} ms", w.nodes[index].name, span / MS));
+        self.trace(|w| format!("{}: freezes for {} ms", w.nodes[index].name, span / MS));
         self.leaders_change();
     }
 
@@ -74,7 +74,7 @@ impl World {
         node.clock.stood += node.clock.length_of(span);
         node.wake += span;
         // The lifetimes of its addresses were frozen too.
-        node.kept_at += span;
+        node.renewed_at += span;
         node.releasing_until = node.releasing_until.map(|until| until.max(now.min(until + span)));
         self.leaders_change();
         if told && span / MS > 100 {
@@ -100,17 +100,17 @@ impl World {
             other => other,
         };
         files.digest ^= 1;
-        self.ask(index, Ask::Shutdown);
+        self.ask(index, ClusterRequest::Shutdown);
     }
 
     /// Removes the address and stops a service without the daemon noticing. This is harsher than reality, where the
     /// hands process restores the address and reports the service.
     pub(crate) fn take_away(&mut self, index: usize, group: usize) {
         let resource = &mut self.nodes[index].resources[group];
-        if resource.holds && resource.job.is_none() && resource.found == Condition::Running {
-            (resource.holds, resource.found) = (false, Condition::Partial);
+        if resource.holds && resource.job.is_none() && resource.found == GroupCondition::Running {
+            (resource.holds, resource.found) = (false, GroupCondition::Partial);
             (resource.lied, resource.taken_away) = (true, true);
-            self.tell(|w| format!("{}: an operator stops group {group} by hand", w.nodes[index].name));
+            self.trace(|w| format!("{}: an operator stops group {group} by hand", w.nodes[index].name));
         }
     }
 }

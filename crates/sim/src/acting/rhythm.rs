@@ -1,90 +1,90 @@
 //! Periodic faults: bursts of loss, flapping links, a starved or flooded heart process, and a clone that keeps sending.
 
 use crate::clock::MS;
-use crate::script::Trouble;
-use crate::world::{Happening, World};
+use crate::script::LastingFault;
+use crate::world::{ScheduledEvent, SimWorld};
 
 /// An active periodic fault.
 #[derive(Debug, Clone)]
-pub(crate) struct Rhythm {
+pub(crate) struct PeriodicFault {
     pub(crate) id: u64,
-    trouble: Trouble,
+    trouble: LastingFault,
     /// The fault is in its harmful phase.
     on: bool,
 }
 
-impl World {
-    pub(crate) fn rhythm_begins(&mut self, trouble: Trouble) {
-        let id = self.rhythms.iter().map(|r| r.id).max().unwrap_or(0).max(self.rhythms_begun) + 1;
+impl SimWorld {
+    pub(crate) fn begin_periodic_fault(&mut self, trouble: LastingFault) {
+        let id = self.periodic_faults.iter().map(|r| r.id).max().unwrap_or(0).max(self.rhythms_begun) + 1;
         self.rhythms_begun = id;
-        self.rhythms.push(Rhythm { id, trouble, on: false });
-        self.turn(id);
+        self.periodic_faults.push(PeriodicFault { id, trouble, on: false });
+        self.next_fault_phase(id);
     }
 
-    pub(crate) fn rhythm_ends(&mut self, trouble: Trouble) {
-        if let Some(place) = self.rhythms.iter().position(|r| r.trouble == trouble) {
-            let rhythm = self.rhythms.remove(place);
+    pub(crate) fn end_periodic_fault(&mut self, trouble: LastingFault) {
+        if let Some(place) = self.periodic_faults.iter().position(|r| r.trouble == trouble) {
+            let rhythm = self.periodic_faults.remove(place);
             if rhythm.on {
-                self.swing(trouble, false);
+                self.begin_fault_phase(trouble, false);
             }
         }
     }
 
     /// Ends all periodic faults.
-    pub(crate) fn rhythms_end(&mut self) {
-        while let Some(rhythm) = self.rhythms.first() {
-            self.rhythm_ends(rhythm.trouble);
+    pub(crate) fn end_periodic_faults(&mut self) {
+        while let Some(rhythm) = self.periodic_faults.first() {
+            self.end_periodic_fault(rhythm.trouble);
         }
     }
 
     /// Switches a periodic fault to its next phase, if it is still active.
-    pub(crate) fn turn(&mut self, id: u64) {
-        let Some(rhythm) = self.rhythms.iter_mut().find(|r| r.id == id) else { return };
+    pub(crate) fn next_fault_phase(&mut self, id: u64) {
+        let Some(rhythm) = self.periodic_faults.iter_mut().find(|r| r.id == id) else { return };
         rhythm.on = !rhythm.on;
         let (trouble, on) = (rhythm.trouble, rhythm.on);
-        let span = self.swing(trouble, on);
-        self.push(self.now + span, Happening::Turn { id });
+        let span = self.begin_fault_phase(trouble, on);
+        self.push(self.now + span, ScheduledEvent::Turn { id });
     }
 
     /// Starts one phase, and returns its duration.
-    fn swing(&mut self, trouble: Trouble, on: bool) -> u64 {
+    fn begin_fault_phase(&mut self, trouble: LastingFault, on: bool) -> u64 {
         match trouble {
-            Trouble::Bursts { link } => {
+            LastingFault::Bursts { link } => {
                 for (from, to) in super::pairs(self.nodes.len()) {
                     self.cut(from, to, link, on);
                 }
                 if on { self.random.span(300, 2000) } else { self.random.span(300, 10_000) }
             }
-            Trouble::Flapping { node, link, ms } => {
+            LastingFault::Flapping { node, link, ms } => {
                 self.pull(node, link, on);
                 (ms * MS / 2).max(MS)
             }
-            Trouble::Starved { node } => {
+            LastingFault::Starved { node } => {
                 let span = if on { self.random.span(100, 2000) } else { self.random.span(20, 500) };
                 if on {
-                    self.pause(node, span);
+                    self.stall(node, span);
                 }
                 span
             }
             // These pauses are too short for the heart process to report a stall.
-            Trouble::Flood { node } => {
+            LastingFault::Flood { node } => {
                 let span = if on { self.random.span(20, 90) } else { self.random.span(1, 20) };
                 if on {
-                    self.pause(node, span);
+                    self.stall(node, span);
                 }
                 span
             }
-            Trouble::OutOfMemory { node } => {
+            LastingFault::OutOfMemory { node } => {
                 let span = self.random.span(20, 600);
                 if on {
-                    self.pause(node, span);
+                    self.stall(node, span);
                 } else if self.nodes[node].frozen.is_none() && self.random.chance(60) {
                     if self.random.chance(500) { self.kill_heart(node) } else { self.kill_hands(node) }
                 }
                 span
             }
-            Trouble::Clone { node } => {
-                self.clone_speaks(node);
+            LastingFault::Clone { node } => {
+                self.send_from_clone(node);
                 self.keepalive_ns()
             }
             _ => crate::clock::SECOND,

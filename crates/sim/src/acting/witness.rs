@@ -3,30 +3,30 @@
 
 mod folder;
 
-pub(crate) use folder::Wish;
+pub(crate) use folder::SimStoreOperation;
 
 use crate::acting::count_cause;
 use crate::clock::MS;
-use crate::network::Medium;
-use crate::plan::Plan;
+use crate::network::SimLinkKind;
+use crate::plan::ClusterPlan;
 use crate::run::nanos;
-use crate::script::{Ailment, Trouble};
-use crate::world::{Happening, World};
-use folder::{Folder, Request};
-use systole_core::status::Witnessed;
-use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoice, Witness};
+use crate::script::{LastingFault, SimWitnessFault};
+use crate::world::{ScheduledEvent, SimWorld};
+use folder::{SimStore, SimStoreRequest};
+use systole_core::status::WitnessedNode;
+use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoter, WitnessVoter};
 
 #[derive(Debug, Clone)]
-pub(crate) struct Witnessing {
-    machine: Option<Witness>,
+pub(crate) struct SimWitness {
+    machine: Option<WitnessVoter>,
     lives: u64,
     /// Idle time that was skipped. The clock of the witness machine does not count it.
     pub(crate) skipped: u64,
-    folder: Folder,
+    folder: SimStore,
     /// The cached view that the second node has instead of the store.
-    cache: Option<Folder>,
-    backup: Option<Folder>,
-    ailments: Ailments,
+    cache: Option<SimStore>,
+    backup: Option<SimStore>,
+    faults: WitnessFaultCounts,
     /// When a fault of the witness last began or ended.
     pub(crate) troubled_at: Option<u64>,
     /// A node has lost its quorum state, or the store has created an entry twice or lost a write. No quorum rule is
@@ -36,7 +36,7 @@ pub(crate) struct Witnessing {
 
 /// Counts of active faults.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Ailments {
+struct WitnessFaultCounts {
     down: u32,
     mute: u32,
     full: u32,
@@ -51,32 +51,32 @@ struct Ailments {
 
 /// A message in flight between a node and the witness.
 #[derive(Debug, Clone)]
-pub(crate) enum Errand {
+pub(crate) enum WitnessTraffic {
     Beat(Message),
     Answer(Message),
-    Request(Request),
+    Request(SimStoreRequest),
     /// A store's response, for this incarnation of the hands process.
     Reply(u64, Input),
 }
 
-impl Witnessing {
-    pub(crate) fn of(plan: &Plan) -> Witnessing {
-        let (folder, ailments) = (Folder::marked(1), Ailments::default());
-        Witnessing {
+impl SimWitness {
+    pub(crate) fn of(plan: &ClusterPlan) -> SimWitness {
+        let (folder, ailments) = (SimStore::marked(1), WitnessFaultCounts::default());
+        SimWitness {
             machine: machine(plan, 1, 0),
             lives: 1,
             skipped: 0,
             folder,
             cache: None,
             backup: None,
-            ailments,
+            faults: ailments,
             troubled_at: None,
             misled: false,
         }
     }
 
-    pub(crate) fn mend(&mut self, now: u64) {
-        (self.ailments, self.troubled_at) = (Ailments::default(), Some(now));
+    pub(crate) fn repair(&mut self, now: u64) {
+        (self.faults, self.troubled_at) = (WitnessFaultCounts::default(), Some(now));
         (self.cache, self.backup) = (None, None);
     }
 
@@ -86,14 +86,16 @@ impl Witnessing {
     }
 
     /// Has the witness been free of faults since then?
-    pub(crate) fn is_well_since(&self, since: u64) -> bool {
-        self.ailments == Ailments::default() && self.cache.is_none() && self.troubled_at.is_none_or(|at| at < since)
+    pub(crate) fn is_healthy_since(&self, since: u64) -> bool {
+        self.faults == WitnessFaultCounts::default()
+            && self.cache.is_none()
+            && self.troubled_at.is_none_or(|at| at < since)
     }
 }
 
-fn machine(plan: &Plan, life: u64, now: u64) -> Option<Witness> {
-    let ThirdVoice::Machine(name) = plan.third()? else { return None };
-    Some(Witness::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
+fn machine(plan: &ClusterPlan, life: u64, now: u64) -> Option<WitnessVoter> {
+    let ThirdVoter::Daemon(name) = plan.third()? else { return None };
+    Some(WitnessVoter::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
 }
 
 /// The witness's clock runs as fast as allowed, which is the worst case for a lease.
@@ -101,27 +103,29 @@ fn clock(now: u64) -> Moment {
     Moment(now + now / 100)
 }
 
-impl World {
-    pub(crate) fn trouble_witness(&mut self, trouble: Trouble, on: bool) {
-        let ailments = &mut self.witness.ailments;
+impl SimWorld {
+    pub(crate) fn set_witness_fault(&mut self, trouble: LastingFault, on: bool) {
+        let ailments = &mut self.witness.faults;
         let causes = match trouble {
-            Trouble::Witness(Ailment::Down) => Some(&mut ailments.down),
-            Trouble::Witness(Ailment::Mute) => Some(&mut ailments.mute),
-            Trouble::Witness(Ailment::Full) => Some(&mut ailments.full),
-            Trouble::Witness(Ailment::Agreeable) => Some(&mut ailments.agreeable),
-            Trouble::Witness(Ailment::LosesWrites) => Some(&mut ailments.loses_writes),
-            Trouble::Witness(Ailment::Shared) => Some(&mut ailments.shared),
-            Trouble::Witness(Ailment::CutFrom { node }) | Trouble::Alone { node } => ailments.cut.get_mut(node),
-            Trouble::Filtered { node } => ailments.filtered.get_mut(node),
-            Trouble::Witness(Ailment::Slow { ms }) => {
+            LastingFault::Witness(SimWitnessFault::Down) => Some(&mut ailments.down),
+            LastingFault::Witness(SimWitnessFault::Mute) => Some(&mut ailments.mute),
+            LastingFault::Witness(SimWitnessFault::Full) => Some(&mut ailments.full),
+            LastingFault::Witness(SimWitnessFault::NotAtomic) => Some(&mut ailments.agreeable),
+            LastingFault::Witness(SimWitnessFault::LosesWrites) => Some(&mut ailments.loses_writes),
+            LastingFault::Witness(SimWitnessFault::Shared) => Some(&mut ailments.shared),
+            LastingFault::Witness(SimWitnessFault::CutFrom { node }) | LastingFault::Alone { node } => {
+                ailments.cut.get_mut(node)
+            }
+            LastingFault::Filtered { node } => ailments.filtered.get_mut(node),
+            LastingFault::Witness(SimWitnessFault::Slow { ms }) => {
                 ailments.slow_ms = if on { ms } else { 0 };
                 None
             }
-            Trouble::Witness(Ailment::Cached) => {
+            LastingFault::Witness(SimWitnessFault::Cached) => {
                 (self.witness.cache, self.witness.misled) = (on.then(|| self.witness.folder.clone()), true);
                 None
             }
-            Trouble::Witness(Ailment::Restored) => {
+            LastingFault::Witness(SimWitnessFault::Restored) => {
                 let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.folder.clone()));
                 if let Some(backup) = backup
                     && !on
@@ -137,14 +141,15 @@ impl World {
     }
 
     pub(crate) fn witness_forgets(&mut self) {
-        self.tell(|_| "the witness loses its state".into());
+        self.trace(|_| "the witness loses its state".into());
         let witness = &mut self.witness;
         witness.lives += 1;
         // Every other time its disk is lost too.
-        let book = witness.machine.take().and_then(|machine| machine.book).filter(|_| witness.lives.is_multiple_of(2));
+        let book =
+            witness.machine.take().and_then(|machine| machine.grants).filter(|_| witness.lives.is_multiple_of(2));
         witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
-        witness.machine.iter_mut().for_each(|machine| machine.book.clone_from(&book));
-        (witness.folder, witness.troubled_at) = (Folder::marked(witness.lives as u32), Some(self.now));
+        witness.machine.iter_mut().for_each(|machine| machine.grants.clone_from(&book));
+        (witness.folder, witness.troubled_at) = (SimStore::marked(witness.lives as u32), Some(self.now));
     }
 
     /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.
@@ -153,7 +158,7 @@ impl World {
         let Some(machine) = &self.witness.machine else { return false };
         let over = nanos(self.plan.timing().deadtime()) + round_trip;
         let since_trouble = self.now - self.witness.troubled_at.unwrap_or(0);
-        let counting = |node: &Witnessed| {
+        let counting = |node: &WitnessedNode| {
             node.last_beat_ms.map_or(since_trouble < over, |ms| (round_trip / MS..over / MS).contains(&ms))
         };
         restarts || machine.status(clock(self.now - self.witness.skipped)).iter().any(counting)
@@ -161,62 +166,62 @@ impl World {
 
     /// Does the node reach the witness, which is on the first network?
     fn reaches_witness(&self, node: usize) -> bool {
-        let network = self.links.iter().position(|(_, medium)| *medium == Medium::Lan);
-        let ailments = &self.witness.ailments;
+        let network = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
+        let ailments = &self.witness.faults;
         ailments.down == 0 && ailments.cut[node] == 0 && network.is_none_or(|link| self.is_reached(node, link))
     }
 
-    fn way_to_witness(&mut self) -> u64 {
-        self.random.span(0, 1) + self.random.below((self.weather.delay_ms + self.witness.ailments.slow_ms) * MS + 1)
+    fn witness_latency(&mut self) -> u64 {
+        self.random.span(0, 1) + self.random.below((self.conditions.delay_ms + self.witness.faults.slow_ms) * MS + 1)
     }
 
-    fn send_errand(&mut self, node: usize, after: u64, traffic: Errand) {
-        self.push(self.now + after, Happening::Witness { node, traffic: Box::new(traffic) });
+    fn schedule_witness_traffic(&mut self, node: usize, after: u64, traffic: WitnessTraffic) {
+        self.push(self.now + after, ScheduledEvent::Witness { node, traffic: Box::new(traffic) });
     }
 
     /// Sends a frame between a node and the witness host, in either direction.
-    fn send_frame(&mut self, node: usize, traffic: Errand) {
-        let passes = self.reaches_witness(node) && self.witness.ailments.filtered[node] == 0;
-        if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.weather.lost()) {
-            let way = self.way_to_witness();
-            self.send_errand(node, way, traffic);
+    fn send_frame(&mut self, node: usize, traffic: WitnessTraffic) {
+        let passes = self.reaches_witness(node) && self.witness.faults.filtered[node] == 0;
+        if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.conditions.lost()) {
+            let way = self.witness_latency();
+            self.schedule_witness_traffic(node, way, traffic);
         }
     }
 
-    pub(crate) fn tell_witness(&mut self, node: usize, said: &Message) {
+    pub(crate) fn send_to_witness(&mut self, node: usize, said: &Message) {
         if self.witness.machine.is_some() {
-            self.send_frame(node, Errand::Beat(said.clone()));
+            self.send_frame(node, WitnessTraffic::Beat(said.clone()));
         }
     }
 
-    pub(crate) fn run_errand(&mut self, node: usize, traffic: Errand) {
+    pub(crate) fn deliver_witness_traffic(&mut self, node: usize, traffic: WitnessTraffic) {
         match traffic {
-            Errand::Beat(beat) => {
-                let Witnessing { machine, lives, ailments, .. } = &mut self.witness;
+            WitnessTraffic::Beat(beat) => {
+                let SimWitness { machine, lives, faults: ailments, .. } = &mut self.witness;
                 if let Some(machine) = machine.as_mut()
                     && ailments.full == 0
                 {
-                    machine.book = machine.next_book(&beat, || *lives as u32).or(machine.book.take());
+                    machine.grants = machine.next_grants(&beat, || *lives as u32).or(machine.grants.take());
                 }
                 if let Some(machine) = machine {
                     machine.disk_failed = ailments.full > 0;
                 }
                 let now = clock(self.now - self.witness.skipped);
-                let answer = self.witness.machine.as_mut().and_then(|machine| machine.hear(now, &beat));
+                let answer = self.witness.machine.as_mut().and_then(|machine| machine.receive(now, &beat));
                 if let Some(answer) = answer
-                    && (self.witness.ailments.mute == 0 || self.random.chance(500))
+                    && (self.witness.faults.mute == 0 || self.random.chance(500))
                 {
-                    self.send_frame(node, Errand::Answer(answer));
+                    self.send_frame(node, WitnessTraffic::Answer(answer));
                 }
             }
-            Errand::Answer(message) if self.nodes[node].frozen.is_none() => {
-                self.input(node, Input::Heard { link: self.links[0].0.clone(), message });
+            WitnessTraffic::Answer(message) if self.nodes[node].frozen.is_none() => {
+                self.input(node, Input::Received { link: self.links[0].0.clone(), message });
             }
-            Errand::Request(request) => self.reach_folder(node, request),
-            Errand::Reply(hands_life, input) if self.nodes[node].hands_life == hands_life => {
+            WitnessTraffic::Request(request) => self.deliver_store_request(node, request),
+            WitnessTraffic::Reply(hands_life, input) if self.nodes[node].hands_incarnation == hands_life => {
                 self.input(node, input);
             }
-            Errand::Answer(_) | Errand::Reply(..) => {}
+            WitnessTraffic::Answer(_) | WitnessTraffic::Reply(..) => {}
         }
     }
 

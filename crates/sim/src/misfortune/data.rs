@@ -1,34 +1,36 @@
 //! Generates pairs with replicas or fence devices, under the faults of ordinary seeds.
 
-use super::draw;
-use crate::random::Random;
-use crate::script::{Act, Ending, Script, Trouble};
+use super::generate_script;
+use crate::random::SeededRandom;
+use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript};
 
 /// Generates a pair with a replicated first group, fence devices, or both. Three seeds in four damage no state
 /// directory, so that nothing excuses a lost write.
-pub fn draw_data(seed: u64) -> Script {
-    let mut random = Random::new(seed ^ 0x6461_7461);
-    let mut script = draw(random.number());
+pub fn generate_data(seed: u64) -> SimScript {
+    let mut random = SeededRandom::new(seed ^ 0x6461_7461);
+    let mut script = generate_script(random.number());
     while script.plan.count() != 2 {
-        script = draw(random.number());
+        script = generate_script(random.number());
     }
     let (plan, fenced) = (&mut script.plan, random.chance(350));
     if !fenced || random.chance(500) {
-        plan.give_copy(0, random.chance(100));
+        plan.add_replica(0, random.chance(100));
     }
     if fenced {
-        plan.give_fences(random.chance(300));
+        plan.add_fences(random.chance(300));
     }
     let harms = random.chance(250);
-    if plan.groups()[0].copy.is_some_and(|copy| !copy.risk) && random.chance(500) {
-        plan.give_database(0);
+    if plan.groups()[0].replica.is_some_and(|copy| !copy.risk) && random.chance(500) {
+        plan.add_database(0);
     }
-    let keeps = |act: &Act| match act {
+    let keeps = |act: &SimAction| match act {
         // An attacker with the key could claim that a replica is in sync.
-        Act::Forge { .. } | Act::Trouble { trouble: Trouble::Clone { .. }, .. } => false,
-        Act::Harm { .. } | Act::Anew { .. } | Act::Trouble { trouble: Trouble::DiskUnreadable { .. }, .. } => harms,
+        SimAction::Forge { .. } | SimAction::Fault { trouble: LastingFault::Clone { .. }, .. } => false,
+        SimAction::Harm { .. }
+        | SimAction::Revert { .. }
+        | SimAction::Fault { trouble: LastingFault::DiskUnreadable { .. }, .. } => harms,
         _ => true,
     };
     script.acts.retain(|step| keeps(&step.act));
-    Script { ending: Ending::After { ms: 1000 }, ..script }
+    SimScript { ending: ScriptEnding::After { ms: 1000 }, ..script }
 }

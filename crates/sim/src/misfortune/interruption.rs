@@ -2,10 +2,10 @@
 //! an ICMP rate limit. See oracle/outage.rs for the outage that it may cost.
 
 use super::witness::{self, plain_pair};
-use crate::plan::Plan;
-use crate::random::Random;
-use crate::script::{Act, Ending, Script, Step, Trouble};
-use systole_core::{Failback, Probing};
+use crate::plan::ClusterPlan;
+use crate::random::SeededRandom;
+use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
+use systole_core::{ArpProbeMode, Failback};
 
 /// The pair has started its services by then, and its witness counts.
 const SETTLED_MS: u64 = 45_000;
@@ -13,19 +13,21 @@ const SETTLED_MS: u64 = 45_000;
 const WATCHED_MS: u64 = 90_000;
 
 /// Generates the script of one interruption.
-pub fn draw_interruption(seed: u64) -> Script {
-    let mut random = Random::new(seed);
+pub fn generate_interruption(seed: u64) -> SimScript {
+    let mut random = SeededRandom::new(seed);
     let mut plan = pair(&mut random);
     // As many interruptions of half a second as of half a minute.
     let longest_ms = 500 << random.below(7);
     let (node, ms) = (random.index(2), 1 + random.below(longest_ms));
-    let lasting = |trouble, ms| Act::Trouble { trouble, ms: Some(ms) };
-    let blocked = lasting(Trouble::Port { node, link: 0 }, ms);
+    let lasting = |trouble, ms| SimAction::Fault { trouble, ms: Some(ms) };
+    let blocked = lasting(LastingFault::Port { node, link: 0 }, ms);
     let events = match random.below(8) {
-        0..3 => vec![Act::Freeze { node, ms, told: random.chance(500) }],
-        3 => vec![Act::Pause { node, ms }],
+        0..3 => vec![SimAction::Freeze { node, ms, told: random.chance(500) }],
+        3 => vec![SimAction::Pause { node, ms }],
         // With a second link a lost carrier is reported to the peer, which is no guess.
-        4 if plan.links.len() == 1 => vec![blocked, lasting(Trouble::Carrier { node, link: 0 }, 1 + random.below(ms))],
+        4 if plan.links.len() == 1 => {
+            vec![blocked, lasting(LastingFault::Carrier { node, link: 0 }, 1 + random.below(ms))]
+        }
         4..7 => vec![blocked],
         _ => {
             let own_pings = 1000_u64.div_ceil(plan.timing().keepalive().as_millis() as u64);
@@ -39,21 +41,21 @@ pub fn draw_interruption(seed: u64) -> Script {
         plan.settings.iter_mut().for_each(|settings| settings.failback = Failback::Off);
     }
     let at_ms = SETTLED_MS + random.below(2000);
-    let boots = (0..2).map(|node| Step { at_ms: 0, act: Act::Boot { node } });
-    let acts = boots.chain(events.into_iter().map(|act| Step { at_ms, act })).collect();
-    Script { dice: random.number(), plan, acts, ending: Ending::After { ms: WATCHED_MS } }
+    let boots = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } });
+    let acts = boots.chain(events.into_iter().map(|act| TimedAction { at_ms, act })).collect();
+    SimScript { dice: random.number(), plan, acts, ending: ScriptEnding::After { ms: WATCHED_MS } }
 }
 
 /// A pair in which fast failure detection has all that it needs.
-fn pair(random: &mut Random) -> Plan {
+fn pair(random: &mut SeededRandom) -> ClusterPlan {
     let mut plan = plain_pair(random);
     let links = if random.chance(600) { 1 } else { plan.links.len() };
     plan.links.truncate(links);
     (plan.neighbours, plan.start_ms) = (true, Some(50 + random.below(8000)));
     for settings in &mut plan.settings {
-        settings.pulse = true;
+        settings.host_probe = true;
         settings.links.truncate(links);
-        settings.groups.iter_mut().for_each(|group| group.probe = Probing::On);
+        settings.groups.iter_mut().for_each(|group| group.probe = ArpProbeMode::On);
     }
     if random.chance(600) {
         return plan;

@@ -1,7 +1,7 @@
 //! Sequence numbers in the Heartbeat model: retransmission of its own messages, and gaps in the peer's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use systole_core::{Body, Generation, Message, Output, Sequence};
+use systole_core::{Generation, Message, MessageBody, Output, Sequence};
 
 /// The number of sent messages kept for retransmission.
 const KEPT_MAX: usize = 500;
@@ -11,7 +11,7 @@ const HOLE_MAX: u64 = 250;
 const ACKNOWLEDGED: u64 = 3;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Numbers {
+pub(super) struct ModelSequences {
     own: u64,
     kept: BTreeMap<u64, Message>,
     /// The peer's generation and newest sequence number.
@@ -21,10 +21,10 @@ pub(super) struct Numbers {
     owed: Option<u64>,
 }
 
-impl Numbers {
+impl ModelSequences {
     /// Allocates the next sequence number. Flow-control messages have none.
-    pub(super) fn next(&mut self, body: &Body) -> Option<Sequence> {
-        if matches!(body, Body::Ack { .. } | Body::Rexmit { .. } | Body::RexmitRefused { .. }) {
+    pub(super) fn next(&mut self, body: &MessageBody) -> Option<Sequence> {
+        if matches!(body, MessageBody::Ack { .. } | MessageBody::Rexmit { .. } | MessageBody::RexmitRefused { .. }) {
             return None;
         }
         self.own += 1;
@@ -49,13 +49,13 @@ impl Numbers {
     /// Records a received message, and returns whether to act on it. Also serves retransmission requests.
     pub(super) fn accept(&mut self, message: &Message, out: &mut VecDeque<Output>) -> bool {
         let (Some(life), Some(Sequence(number))) = (message.generation, message.sequence) else {
-            if let Body::Rexmit { first, last } = message.body {
+            if let MessageBody::Rexmit { first, last } = message.body {
                 let wanted = self.kept.range(first.0..=last.0.max(first.0));
-                out.extend(wanted.map(|(_, kept)| Output::Say(kept.clone())));
+                out.extend(wanted.map(|(_, kept)| Output::Send(kept.clone())));
             }
             return false;
         };
-        let status = matches!(message.body, Body::Status { .. });
+        let status = matches!(message.body, MessageBody::Status { .. });
         match self.known {
             Some((known, _)) if life < known => false,
             Some((known, last)) if life == known => self.count(last, number, life),

@@ -2,22 +2,22 @@
 //! group on each. The bounds allow for script durations and the phase of the heartbeats.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use crate::chronicle::Figures;
-use crate::plan::Plan;
-use crate::scenario::{Played, Scenario, Story};
+use crate::chronicle::GroupStatistics;
+use crate::plan::ClusterPlan;
+use crate::scenario::{ScenarioResult, ScenarioStory, SimScenario};
 
-fn two_originals(failback: &str, story: &str) -> Played {
+fn two_originals(failback: &str, story: &str) -> ScenarioResult {
     let ha_cf = format!(
         "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\nbcast eth0\nbcast eth1\nauto_failback {failback}\nnode \
          alpha beta\n"
     );
-    let mut plan = Plan::from_files(&ha_cf, "alpha 192.0.2.1/24/eth0\nbeta 192.0.2.2/24/eth0\n").unwrap();
+    let mut plan = ClusterPlan::from_files(&ha_cf, "alpha 192.0.2.1/24/eth0\nbeta 192.0.2.2/24/eth0\n").unwrap();
     let text = format!("# Two originals.\nold alpha\nold beta\n0 boot alpha\n0 boot beta\n{story}");
-    let story = Story::read(&text, &mut plan).unwrap();
-    Scenario { plan, story }.play()
+    let story = ScenarioStory::read(&text, &mut plan).unwrap();
+    SimScenario { plan, story }.play()
 }
 
-fn figures(played: &Played) -> [Figures; 2] {
+fn figures(played: &ScenarioResult) -> [GroupStatistics; 2] {
     [0, 1].map(|group| played.chronicle.figures(group, played.end))
 }
 
@@ -66,7 +66,7 @@ fn standby_and_takeover_move_a_half_within_two_seconds() {
 }
 
 #[test]
-fn after_a_split_both_give_up_and_start_anew() {
+fn both_nodes_restart_after_a_split_brain() {
     let played = two_originals("on", "30 isolate alpha for 30\nend +60");
     for (node, group) in figures(&played).iter().enumerate() {
         assert!(group.doubled_ns > 20_000_000_000, "{}", played.told);

@@ -2,48 +2,50 @@
 //! (S7).
 
 use super::Invariant;
-use crate::world::World;
+use crate::world::SimWorld;
 use std::collections::BTreeSet;
-use systole_core::{Answer, Ask, AskId, GroupId, Input, Which};
+use systole_core::{ClusterRequest, ClusterResponse, GroupId, GroupSelection, Input, RequestId};
 
-impl World {
+impl SimWorld {
     /// The first id of the oracle's own requests, far above those of operators.
-    pub(crate) const JUDGES_ASKS: u64 = 1 << 40;
+    pub(crate) const FIRST_ORACLE_REQUEST: u64 = 1 << 40;
 
     /// Requests the status of a running node, which must respond at once (L10).
     pub(crate) fn ask_status(&mut self, index: usize) {
         let node = &self.nodes[index];
-        if node.old || !node.runs() {
+        if node.legacy || !node.runs() {
             return;
         }
-        let id = World::JUDGES_ASKS + self.oracle.statuses;
+        let id = SimWorld::FIRST_ORACLE_REQUEST + self.oracle.statuses;
         self.oracle.statuses += 1;
         let before = self.oracle.answered;
-        self.input(index, Input::Asked { id: AskId(id), ask: Ask::Status });
-        self.judge_told(index, before);
+        self.input(index, Input::Requested { id: RequestId(id), ask: ClusterRequest::Status });
+        self.check_responded(index, before);
     }
 
     /// Checks that the node has responded. `before` is the count of responses before the request.
-    pub(super) fn judge_told(&mut self, index: usize, before: u64) {
+    pub(super) fn check_responded(&mut self, index: usize, before: u64) {
         if self.nodes[index].runs() && self.oracle.answered == before {
             let what = format!("{} does not respond to a status request", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::L10, self.now, what);
+            self.oracle.violate(Invariant::L10, self.now, what);
         }
     }
 
     /// Records an operator's command.
-    pub(crate) fn note_ask(&mut self, index: usize, id: AskId, ask: &Ask) {
+    pub(crate) fn note_ask(&mut self, index: usize, id: RequestId, ask: &ClusterRequest) {
         self.note_move(index, id, ask);
-        if matches!(ask, Ask::TakeoverNow | Ask::AcceptLoss) {
+        if matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss) {
             self.excuse_data();
         }
         let node = &self.nodes[index];
         let me = Some(&node.name);
         let groups = node.settings.groups.iter().enumerate();
         let here: BTreeSet<usize> = match ask {
-            Ask::TakeoverNow | Ask::AcceptLoss => groups.map(|(i, _)| i).collect(),
-            Ask::Takeover { which } => groups.filter(|(_, g)| meant(*which, g.home() == me)).map(|(i, _)| i).collect(),
-            Ask::Move { group, node } if Some(node) == me => {
+            ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => groups.map(|(i, _)| i).collect(),
+            ClusterRequest::Takeover { which } => {
+                groups.filter(|(_, g)| selects(*which, g.home() == me)).map(|(i, _)| i).collect()
+            }
+            ClusterRequest::Move { group, node } if Some(node) == me => {
                 groups.filter(|(_, g)| g.key == *group).map(|(i, _)| i).collect()
             }
             _ => return,
@@ -56,18 +58,20 @@ impl World {
     }
 
     /// Records a node's response to a command.
-    pub(crate) fn judge_answer(&mut self, index: usize, id: AskId, answer: &Answer) {
+    pub(crate) fn check_answer(&mut self, index: usize, id: RequestId, answer: &ClusterResponse) {
         match answer {
-            Answer::Status(_) => self.oracle.answered += 1,
-            Answer::Refused { why } => self.tell(|w| format!("{}: refuses the command: {why}", w.nodes[index].name)),
-            Answer::Done { .. } => {}
+            ClusterResponse::Status(_) => self.oracle.answered += 1,
+            ClusterResponse::Refused { why } => {
+                self.trace(|w| format!("{}: refuses the command: {why}", w.nodes[index].name))
+            }
+            ClusterResponse::Done { .. } => {}
         }
         self.note_moved(index, id, answer);
         let resources = &self.nodes[index].resources;
         let watch = &mut self.oracle.watches[index];
         let Some(groups) = watch.asked.remove(&id.0) else { return };
         let waits = |group: &usize| watch.asked.values().any(|groups| groups.contains(group));
-        if matches!(answer, Answer::Refused { .. }) {
+        if matches!(answer, ClusterResponse::Refused { .. }) {
             let gone: Vec<usize> = groups.into_iter().filter(|g| !waits(g) && !resources[*g].holds).collect();
             watch.refused.extend(gone);
         }
@@ -82,19 +86,19 @@ impl World {
     }
 
     /// Checks that a node does not request a handover for a command that it refused.
-    pub(super) fn judge_wish(&mut self, index: usize, group: usize, id: GroupId) {
+    pub(super) fn check_handover_request(&mut self, index: usize, group: usize, id: GroupId) {
         if self.oracle.watches[index].refused.contains(&group) {
             let what = format!("{} requests {id} although it refused the operator's command", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::S7, self.now, what);
+            self.oracle.violate(Invariant::S7, self.now, what);
         }
     }
 }
 
 /// Does `which` select a group? `home` says whether this node is the group's home.
-pub(super) fn meant(which: Which, home: bool) -> bool {
+pub(super) fn selects(which: GroupSelection, home: bool) -> bool {
     match which {
-        Which::All => true,
-        Which::Local => home,
-        Which::Foreign | Which::Failback => !home,
+        GroupSelection::All => true,
+        GroupSelection::Local => home,
+        GroupSelection::Foreign | GroupSelection::Failback => !home,
     }
 }

@@ -4,18 +4,18 @@
 use super::{FAR, Invariant, MISSED_MAX};
 use crate::clock::MS;
 use crate::run::nanos;
-use crate::world::World;
-use systole_core::{Body, ClaimState, Fitness, Message};
+use crate::world::SimWorld;
+use systole_core::{ClaimState, Fitness, Message, MessageBody};
 
 /// The longest wake-up delay that does not count as a stall.
 const LATE_NS: u64 = 100 * MS;
 
-impl World {
+impl SimWorld {
     /// Checks a heartbeat that a node sends.
-    pub(super) fn judge_beat(&mut self, index: usize, message: &Message) {
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return };
+    pub(super) fn check_beat(&mut self, index: usize, message: &Message) {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         let node = &self.nodes[index];
-        if node.old || node.core.as_ref().is_none_or(|core| core.newest_beat() != message.sequence) {
+        if node.legacy || node.core.as_ref().is_none_or(|core| core.newest_beat() != message.sequence) {
             return;
         }
         let own = node.own_time(self.now);
@@ -23,15 +23,15 @@ impl World {
         let before = watch.beat_own.replace(own);
         watch.beat = Some(beat.clone());
         for (other, node) in self.nodes.iter().enumerate() {
-            let heard = beat.hears.iter().find(|hears| hears.node == node.name);
+            let heard = beat.acks.iter().find(|hears| hears.node == node.name);
             heard.map(|hears| watch.named.insert(other, (hears.generation, hears.sequence)));
         }
-        self.judge_rhythm(index, before, own);
+        self.check_beat_interval(index, before, own);
         for group in 0..self.plan.groups().len() {
             let id = self.plan.groups()[group].id;
             let Some(claim) = beat.claims.iter().find(|claim| claim.group == id) else { continue };
             if claim.state == ClaimState::Want && claim.to.is_some() {
-                self.judge_wish(index, group, id);
+                self.check_handover_request(index, group, id);
             }
             let node = &self.nodes[index];
             if node.resources[group].withheld {
@@ -41,31 +41,31 @@ impl World {
             let lapsed = self.oracle.watches[index].lapsed.contains(&group) && !node.resources[group].holds;
             if lapsed && claim.state == ClaimState::Running {
                 let what = format!("{} claims to run {} after its address has expired", node.name, claim.group);
-                self.oracle.break_rule(Invariant::S6, self.now, what);
+                self.oracle.violate(Invariant::S6, self.now, what);
             }
         }
-        self.judge_stuck(index, beat);
-        self.judge_sleepers(index, beat);
+        self.check_stuck(index, beat);
+        self.check_announcements(index, beat);
     }
 
     /// Checks L9: whatever its agents do, a running node sends a heartbeat every keepalive, at most a quarter of it
     /// late.
-    fn judge_rhythm(&mut self, index: usize, before: Option<u64>, own: u64) {
+    fn check_beat_interval(&mut self, index: usize, before: Option<u64>, own: u64) {
         let node = &self.nodes[index];
         let keepalive = nanos(node.settings.timing.keepalive());
         let Some(gap) = before.map(|before| own.saturating_sub(before)) else { return };
         if gap > keepalive + (keepalive / 4).max(LATE_NS + MS) {
             let what = format!("{} sends no heartbeat for {} ms of its own running time", node.name, gap / MS);
-            self.oracle.break_rule(Invariant::L9, self.now, what);
+            self.oracle.violate(Invariant::L9, self.now, what);
         }
     }
 
     /// Records a received message for its link, and checks S13.
-    pub(crate) fn judge_hearing(&mut self, to: usize, from: usize, link: usize, message: &Message, arrived: u64) {
+    pub(crate) fn check_received(&mut self, to: usize, from: usize, link: usize, message: &Message, arrived: u64) {
         let own = self.nodes[to].own_time(self.now);
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let number = (generation, sequence);
-        if let Body::Status { beat: Some(beat), .. } = &message.body {
+        if let MessageBody::Status { beat: Some(beat), .. } = &message.body {
             self.note_unstopped(to, from, generation, beat);
             for claim in beat.claims.iter().filter(|claim| claim.fitness != Fitness::Fit) {
                 self.oracle.watches[to].barred.insert((from, claim.group), self.now);
@@ -78,7 +78,7 @@ impl World {
         // Requests do not establish an incarnation.
         let opened = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
         let heard_for = self.oracle.life_heard_for(to, from).filter(|_| opened);
-        let speaks = matches!(message.body, Body::Status { .. });
+        let speaks = matches!(message.body, MessageBody::Status { .. });
         let near = watch.heard_before(from, number, if speaks { FAR } else { MISSED_MAX });
         let followed = near && heard_for.is_some_and(|span| span > doubt);
         let (newest, last) = watch.links.get(&(from, link)).copied().unwrap_or_default();
@@ -101,10 +101,10 @@ impl World {
         }
         // An attacker with the key, or a clone, can send any number.
         let forged = number <= self.oracle.doubted[to][from] || self.oracle.doubtful(from);
-        if !forged && self.oracle.never_said(from, number) {
+        if !forged && self.oracle.never_sent(from, number) {
             let what =
                 format!("{} receives a message that {} never sent: {number:?}", self.nodes[to].name, message.from);
-            self.oracle.break_rule(Invariant::S13, self.now, what);
+            self.oracle.violate(Invariant::S13, self.now, what);
         }
     }
 }

@@ -3,12 +3,12 @@
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
-use crate::network::Weather;
+use crate::network::NetworkConditions;
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::{Event, Fitness, GroupCause, GroupId, StartCause, StopCause};
 
-impl World {
+impl SimWorld {
     /// Returns the link that carries a group's address.
     fn link_of(&self, group: usize) -> Option<usize> {
         let interface = self.plan.groups().get(group)?.interfaces.first()?;
@@ -28,7 +28,7 @@ impl World {
 
     /// Checks that a node which stops a group because it is cut off really is cut off. Also records an operator's move
     /// to an unreachable node.
-    pub(super) fn judge_cut_off(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
+    pub(super) fn check_cut_off(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
         let Some(place) = self.plan.groups().iter().position(|g| g.id == group) else { return };
         let Some(link) = self.link_of(place) else { return };
         if cause == StopCause::Operator
@@ -41,16 +41,16 @@ impl World {
             return;
         }
         // The node cannot know about a very recent change, and has had no time to repeat lost probes.
-        let changed = self.oracle.ports_at.max(Some(self.weather_at).filter(|at| *at > 0));
+        let changed = self.oracle.ports_at.max(Some(self.conditions_changed_at).filter(|at| *at > 0));
         let lately = changed.is_some_and(|at| self.now - at < 2 * SECOND);
-        if self.is_reached(index, link) && !lately && self.weather == Weather::default() {
+        if self.is_reached(index, link) && !lately && self.conditions == NetworkConditions::default() {
             let what = format!("{} stops {group} as cut off, but clients reach it", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::W3, self.now, what);
+            self.oracle.violate(Invariant::W3, self.now, what);
         }
     }
 
     /// Checks that no group stays on an unreachable node while a reachable node could run it.
-    pub(crate) fn judge_clients(&mut self) {
+    pub(crate) fn check_clients(&mut self) {
         if self.nodes.len() != 2 || self.nodes.iter().all(|node| node.view.shut.iter().all(|causes| *causes == 0)) {
             return self.oracle.watches.iter_mut().for_each(|watch| watch.unreached.clear());
         }
@@ -64,11 +64,11 @@ impl World {
                 }
                 // A group may stay on an unreachable node if an operator moved it there.
                 let dark = holds
-                    && !self.is_in_peace(index)
+                    && !self.is_in_maintenance(index)
                     && !self.oracle.watches[index].sent.contains(&group)
                     && !self.is_reached(index, link)
                     && self.is_reached(other, link)
-                    && self.compare_in_peace(index, other, group);
+                    && self.can_compare_connectivity(index, other, group);
                 if !dark {
                     self.oracle.watches[index].unreached.remove(&group);
                     continue;
@@ -82,14 +82,14 @@ impl World {
                     let ms = (self.now - since) / MS;
                     let name = &self.nodes[index].name;
                     let what = format!("{name} keeps group {group} for {ms} ms although no client reaches it");
-                    self.oracle.break_rule(Invariant::W3, self.now, what);
+                    self.oracle.violate(Invariant::W3, self.now, what);
                 }
             }
         }
     }
 
     /// Can the two nodes compare their connectivity undisturbed over another link, and could `other` run the group?
-    fn compare_in_peace(&self, index: usize, other: usize, group: usize) -> bool {
+    fn can_compare_connectivity(&self, index: usize, other: usize, group: usize) -> bool {
         let (holder, taker) = (&self.nodes[index], &self.nodes[other]);
         let settings = &taker.settings.groups[group];
         let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
@@ -98,19 +98,19 @@ impl World {
             let claim = beat.claims.iter().find(|claim| claim.group == settings.id);
             !beat.leaving && claim.is_some_and(|claim| claim.fitness == Fitness::Fit && !claim.state.is_held())
         };
-        let whole = |node: &crate::node::Node| {
+        let whole = |node: &crate::node::SimNode| {
             node.runs()
                 && node.hands_up
-                && !node.old
+                && !node.legacy
                 && node.pulled.iter().all(|causes| *causes == 0)
                 && node.files.is_none()
         };
         // After an earlier move for connectivity, the core delays the next one.
-        let first = self.cut_off == 0 && self.drawn_off == 0;
+        let first = self.cut_off == 0 && self.ping_moves == 0;
         first
             && self.router_down == 0
             && self.plan.hosts().is_empty()
-            && self.weather == Weather::default()
+            && self.conditions == NetworkConditions::default()
             && self.lossy_at.is_none_or(|at| at < self.now)
             && whole(holder)
             && whole(taker)

@@ -2,23 +2,23 @@
 //! already received. Frames that were never delivered are excluded, because they look new.
 
 use super::{FAR, Invariant};
-use crate::brain::Brain;
-use crate::network::Medium;
-use crate::world::World;
+use crate::brain::NodeLogic;
+use crate::network::SimLinkKind;
+use crate::world::SimWorld;
 use std::time::Duration;
-use systole_core::{Body, Claim, Event, Generation, Input, Message, Moment, Output, Sequence};
+use systole_core::{Claim, Event, Generation, Input, Message, MessageBody, Moment, Output, Sequence};
 
 /// The most attacks that are compared in one run.
 const COMPARED_MAX: u32 = 2;
 /// The number of frames that are replayed at once.
 const REPEATED: usize = 20;
 
-impl World {
+impl SimWorld {
     /// Checks, before a replay attack, that frames which the node has already received change nothing.
-    pub(crate) fn judge_repeats(&mut self, to: usize) {
+    pub(crate) fn check_repeats(&mut self, to: usize) {
         let node = &self.nodes[to];
         // A node with a wrong key rejects the frames anyway.
-        if !self.judged || self.oracle.compared >= COMPARED_MAX || !node.runs() || node.old || node.wrong_key > 0 {
+        if !self.judged || self.oracle.compared >= COMPARED_MAX || !node.runs() || node.legacy || node.wrong_key > 0 {
             return;
         }
         let frames = self.heard_frames(to);
@@ -45,7 +45,7 @@ impl World {
             let name = &self.nodes[to].name;
             let what =
                 format!("{name} receives {} replayed frames, and outputs {with} instead of {without}", frames.len());
-            self.oracle.break_rule(Invariant::S12, self.now, what);
+            self.oracle.violate(Invariant::S12, self.now, what);
         }
     }
 
@@ -53,7 +53,7 @@ impl World {
     fn heard_frames(&mut self, to: usize) -> Vec<(usize, Message)> {
         let mut frames = Vec::new();
         for recorded in self.recorded.clone() {
-            if recorded.from == to || self.links[recorded.link].1 != Medium::Lan {
+            if recorded.from == to || self.links[recorded.link].1 != SimLinkKind::Lan {
                 continue;
             }
             let Ok(message) = self.reader.read(&recorded.parcel, &self.keys, false) else { continue };
@@ -62,7 +62,7 @@ impl World {
             // If the node knows an incarnation only from replays, it may have distrusted each frame, and differently on
             // each link.
             let truly = watch.links.get(&(recorded.from, recorded.link)).map(|(_, own)| *own);
-            let lives = |heard: &super::Heard| heard.number.0 == number.0 && truly >= Some(heard.life_own);
+            let lives = |heard: &super::LastReceived| heard.number.0 == number.0 && truly >= Some(heard.life_own);
             if !self.oracle.heard[to][recorded.from].as_ref().is_some_and(lives) {
                 continue;
             }
@@ -89,17 +89,19 @@ impl World {
     }
 
     /// Returns the decisions of a clone of the core that receives these frames, and then nothing for `span`.
-    fn decisions(&self, to: usize, frames: &[(usize, Message)], span: Duration) -> Decided {
+    fn decisions(&self, to: usize, frames: &[(usize, Message)], span: Duration) -> ObservedDecisions {
         let node = &self.nodes[to];
-        let Some(mut core) = node.core.clone() else { return Decided::default() };
+        let Some(mut core) = node.core.clone() else { return ObservedDecisions::default() };
         let mut now = node.clock.shows(self.now);
         let end = now + span;
         // Claims that were already sent are not new decisions.
         let said = self.oracle.watches[to].beat.as_ref();
-        let mut decided =
-            Decided { claims: said.map_or_else(Vec::new, |beat| beat.claims.clone()), ..Decided::default() };
+        let mut decided = ObservedDecisions {
+            claims: said.map_or_else(Vec::new, |beat| beat.claims.clone()),
+            ..ObservedDecisions::default()
+        };
         for (link, message) in frames {
-            core.handle(now, Input::Heard { link: self.links[*link].0.clone(), message: message.clone() });
+            core.handle(now, Input::Received { link: self.links[*link].0.clone(), message: message.clone() });
             decided.until_asleep(&mut core, now);
         }
         while now < end {
@@ -112,7 +114,7 @@ impl World {
 
 /// A core's outputs as text, without the permitted reactions to old frames.
 #[derive(Default)]
-struct Decided {
+struct ObservedDecisions {
     /// Each change of the claims.
     words: Vec<String>,
     /// Jobs, events and responses, with their times.
@@ -122,21 +124,21 @@ struct Decided {
     raised: bool,
 }
 
-impl Decided {
+impl ObservedDecisions {
     /// Collects all outputs, and returns the core's next wake-up time.
-    fn until_asleep(&mut self, core: &mut Brain, now: Moment) -> Moment {
+    fn until_asleep(&mut self, core: &mut NodeLogic, now: Moment) -> Moment {
         loop {
             match core.poll() {
                 Output::SleepUntil(at) => return at,
                 // Messages may be sent earlier or more often, but their claims must be the same.
-                Output::Say(Message { body: Body::Status { beat: Some(beat), .. }, .. })
+                Output::Send(Message { body: MessageBody::Status { beat: Some(beat), .. }, .. })
                     if beat.claims != self.claims =>
                 {
                     self.claims = beat.claims.clone();
                     self.words.push(format!("the claims {:?}", self.claims));
                 }
-                Output::Say(_) | Output::Tell(Event::OldGeneration { .. }) => {}
-                Output::Tell(Event::GenerationRaised { .. }) => self.raised = true,
+                Output::Send(_) | Output::Report(Event::OldGeneration { .. }) => {}
+                Output::Report(Event::GenerationRaised { .. }) => self.raised = true,
                 output => self.work.push(format!("{} ms {output:?}", now.as_ms())),
             }
         }

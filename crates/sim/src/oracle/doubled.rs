@@ -1,27 +1,27 @@
 //! Checks S2: a split brain ends as soon as the two nodes receive each other's heartbeats.
 
-use super::{Invariant, Oracle};
+use super::{Invariant, InvariantOracle};
 use crate::run::nanos;
 
 /// The time within which one of two connected holders must begin to stop.
-const ONE_AGAIN_NS: u64 = 500_000_000;
+const RESOLUTION_NS: u64 = 500_000_000;
 
 /// A node that actually holds a group.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Holder {
+pub(crate) struct ActualHolder {
     pub(crate) node: usize,
     /// The node is releasing the group, or is currently unable to.
     pub(crate) excused: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Doubled {
+pub(super) struct ObservedSplitBrain {
     nodes: (usize, usize),
     since: u64,
     met: Option<u64>,
 }
 
-impl Oracle {
+impl InvariantOracle {
     /// Was a clone of the node active recently? Peers can then trust neither of the two.
     pub(super) fn is_cloned(&self, node: usize, now: u64) -> bool {
         let dead = nanos(self.timing.deadtime());
@@ -29,9 +29,9 @@ impl Oracle {
     }
 
     /// Records that two nodes hold a group. `apart` means that they may be unable to communicate.
-    pub(crate) fn doubled(&mut self, group: usize, one: &Holder, other: &Holder, apart: bool, now: u64) {
+    pub(crate) fn doubled(&mut self, group: usize, one: &ActualHolder, other: &ActualHolder, apart: bool, now: u64) {
         let nodes = (one.node, other.node);
-        let fresh = Doubled { nodes, since: now, met: None };
+        let fresh = ObservedSplitBrain { nodes, since: now, met: None };
         let mut doubled = self.doubled[group].filter(|d| d.nodes == nodes).unwrap_or(fresh);
         let cloned = |node: usize| self.is_cloned(node, now);
         if apart || one.excused || other.excused || cloned(nodes.0) || cloned(nodes.1) {
@@ -45,10 +45,10 @@ impl Oracle {
         };
         if heard(nodes.0, nodes.1) && heard(nodes.1, nodes.0) {
             let met = *doubled.met.get_or_insert(now);
-            if now - met > ONE_AGAIN_NS {
+            if now - met > RESOLUTION_NS {
                 let what =
                     format!("group {group} stays in split brain although both nodes receive each other's heartbeats");
-                self.break_rule(Invariant::S2, now, what);
+                self.violate(Invariant::S2, now, what);
             }
         }
         self.doubled[group] = Some(doubled);

@@ -3,10 +3,10 @@
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
-use crate::network::Medium;
+use crate::network::SimLinkKind;
 use crate::run::nanos;
-use crate::world::World;
-use systole_core::{FastDead, Input, Observed, Pulse};
+use crate::world::SimWorld;
+use systole_core::{FastDead, HostCheckResult, Input, ObservedGaps};
 
 /// The lower bound of `fastdead auto`. No generated keepalive is short enough for the core's smaller bound.
 const FLOOR_NS: u64 = 800 * MS;
@@ -17,15 +17,18 @@ const ANSWER_NS: u64 = 500 * MS;
 const EXAMINED_NS: u64 = 195 * MS;
 const DAY_S: u64 = 24 * 3600;
 
-impl World {
+impl SimWorld {
     /// Reports the past week's heartbeat gaps to the core, as the hands process does at each start.
-    pub(crate) fn tell_gaps(&mut self, index: usize) {
-        let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].old) else { return };
+    pub(crate) fn report_gaps(&mut self, index: usize) {
+        let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].legacy) else { return };
         self.oracle.watches[index].known_gap_ms = Some(worst_ms);
-        let pulse_ms = self.oracle.watches[index].pulse_gap_ms;
+        let pulse_ms = self.oracle.watches[index].probe_gap_ms;
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             let node = self.nodes[other].name.clone();
-            self.input(index, Input::Gaps { node, observed: Observed { worst_ms, for_s: 3 * DAY_S, pulse_ms } });
+            self.input(
+                index,
+                Input::Gaps { node, observed: ObservedGaps { worst_ms, for_s: 3 * DAY_S, probe_gap_ms: pulse_ms } },
+            );
         }
     }
 
@@ -34,27 +37,27 @@ impl World {
     pub(crate) fn least_silence(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
-        if timing.fastdead() == FastDead::Off || !self.plan.judges_silence() {
-            return self.least_by_week(index, other);
+        if timing.fastdead() == FastDead::Off || !self.plan.has_automatic_failover() {
+            return self.least_silence_by_history(index, other);
         }
-        let pulses = self.oracle.watches[index].pulses_since(other, self.oracle.last_heard_own(index, other));
+        let pulses = self.oracle.watches[index].host_probes_since(other, self.oracle.last_heard_own(index, other));
         let by_machine = pulses.filter_map(|pulse| match pulse {
-            Pulse::None { witnessed: true } | Pulse::ArpOnly => Some(EXAMINED_NS),
-            Pulse::None { witnessed: false } => Some(3 * keepalive),
+            HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(EXAMINED_NS),
+            HostCheckResult::None { witnessed: false } => Some(3 * keepalive),
             // The host is up, so its addresses must have expired first.
-            Pulse::Beats => timing.address_lifetime_s().map(|seconds| u64::from(seconds) * SECOND),
-            Pulse::Unknown => None,
+            HostCheckResult::Beats => timing.address_lifetime_s().map(|seconds| u64::from(seconds) * SECOND),
+            HostCheckResult::Unknown => None,
         });
         let by_machine = by_machine.min();
         let refused = self.oracle.watches[index].unreachable.get(&other);
         let refused = refused.filter(|at| self.oracle.last_heard_own(index, other).is_none_or(|heard| **at >= heard));
         let is_port_closed = refused.is_some() && timing.fastdead() == FastDead::Auto;
         let by_port = is_port_closed.then(|| (keepalive + keepalive / 4 + 105 * MS).min(dead));
-        [by_machine, by_port].into_iter().flatten().fold(self.least_by_week(index, other), u64::min)
+        [by_machine, by_port].into_iter().flatten().fold(self.least_silence_by_history(index, other), u64::min)
     }
 
     /// Returns the shortest silence that the past week's gaps allow, or deadtime without such a history.
-    fn least_by_week(&self, index: usize, other: usize) -> u64 {
+    fn least_silence_by_history(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
         let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
         if timing.fastdead() != FastDead::Auto || self.nodes.len() != 2 {
@@ -66,35 +69,35 @@ impl World {
         let least = FLOOR_NS.max(asked).max(twice).min(dead);
         // Two networks may share one switch, so a ping node must have answered too.
         let witnessed = self.pinged_within(index, dead) && self.had_two_links(index, other);
-        if self.had_two_media(index, other) || witnessed { least } else { dead }
+        if self.had_lan_and_serial(index, other) || witnessed { least } else { dead }
     }
 
     /// Checks S5: a peer is declared dead before deadtime only if its service addresses do not answer.
-    pub(super) fn judge_early(&mut self, index: usize, other: usize, silence: u64) {
+    pub(super) fn check_early(&mut self, index: usize, other: usize, silence: u64) {
         let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
         let early = silence < nanos(node.settings.timing.deadtime()) / 100 * 99;
-        let words = self.oracle.goes_by(index, other).then(|| &self.oracle.words[index]);
+        let words = self.oracle.trusts_incarnation(index, other).then(|| &self.oracle.words[index]);
         let held =
-            |id| words.is_some_and(|words| words.last_said(other, id).is_some_and(|claim| claim.state.is_held()));
+            |id| words.is_some_and(|words| words.peer_claim(other, id).is_some_and(|claim| claim.state.is_held()));
         let mut groups = self.plan.groups().iter().enumerate().filter(|(_, g)| held(g.id));
         // With three nodes, each probes only the groups that it would take over.
-        let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| watch.silent_wire.contains(&group));
-        let answers = groups.find(|(group, _)| !enough && !watch.silent_wire.contains(group));
+        let enough = self.nodes.len() > 2 && groups.clone().any(|(group, _)| watch.unanswered_arp.contains(&group));
+        let answers = groups.find(|(group, _)| !enough && !watch.unanswered_arp.contains(group));
         if let (true, Some((_, group))) = (early, answers) {
             let other = &self.nodes[other].name;
             let what = format!(
                 "{} declares {other} dead before deadtime without an unanswered ARP probe for {}",
                 node.name, group.id
             );
-            self.oracle.break_rule(Invariant::S5, self.now, what);
+            self.oracle.violate(Invariant::S5, self.now, what);
         }
     }
 
     /// Were both a LAN and a serial link working when the peer's last message arrived?
-    fn had_two_media(&self, index: usize, other: usize) -> bool {
+    fn had_lan_and_serial(&self, index: usize, other: usize) -> bool {
         let brought = &self.oracle.watches[index].brought;
         let newest = |lan: bool| {
-            let links = (0..self.links.len()).filter(|link| (self.links[*link].1 == Medium::Lan) == lan);
+            let links = (0..self.links.len()).filter(|link| (self.links[*link].1 == SimLinkKind::Lan) == lan);
             links.filter_map(|link| brought.get(&(other, link))).max().copied()
         };
         newest(true).zip(newest(false)).is_some_and(|(lan, line)| lan.abs_diff(line) <= self.together())

@@ -3,9 +3,12 @@
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::status::GroupStatus;
-use systole_core::{Answer, Ask, AskId, Claim, ClaimState, Condition, Fitness, Input, Output, Status, Warmth};
+use systole_core::{
+    Claim, ClaimState, ClusterRequest, ClusterResponse, ClusterStatus, Fitness, GroupCondition, Input, Output,
+    RequestId, WarmState,
+};
 
 /// The longest detection time: an HTTP health check runs every ten seconds, and must time out twice at five seconds
 /// each.
@@ -13,18 +16,21 @@ const NOTICED_NS: u64 = 21 * SECOND;
 /// The interval between status requests while a service stays dead.
 const AGAIN_NS: u64 = SECOND;
 
-impl World {
+impl SimWorld {
     /// Returns a node's status. A clone of the core is asked, so that nothing changes.
-    pub(crate) fn status_of(&self, index: usize) -> Option<Status> {
+    pub(crate) fn status_of(&self, index: usize) -> Option<ClusterStatus> {
         let node = &self.nodes[index];
-        if node.old {
+        if node.legacy {
             return None;
         }
         let mut core = node.core.clone()?;
-        core.handle(node.clock.shows(self.now), Input::Asked { id: AskId(u64::MAX), ask: Ask::Status });
+        core.handle(
+            node.clock.shows(self.now),
+            Input::Requested { id: RequestId(u64::MAX), ask: ClusterRequest::Status },
+        );
         loop {
             match core.poll() {
-                Output::Answer { answer: Answer::Status(status), .. } => return Some(*status),
+                Output::Answer { answer: ClusterResponse::Status(status), .. } => return Some(*status),
                 Output::SleepUntil(_) => return None,
                 _ => {}
             }
@@ -32,11 +38,11 @@ impl World {
     }
 
     /// Checks the status of each node that has had enough time to detect its dead service.
-    pub(crate) fn judge_called_fine(&mut self, group: usize) {
+    pub(crate) fn check_reported_health(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
             let (watch, id) = (&self.oracle.watches[index], self.nodes[index].settings.groups[group].id);
             let said = watch.beat.as_ref().and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
-            if !said.is_some_and(|claim| self.is_dead_all_the_same(index, group, claim)) {
+            if !said.is_some_and(|claim| self.is_dead_despite_claim(index, group, claim)) {
                 self.oracle.watches[index].dead.remove(&group);
                 continue;
             }
@@ -47,26 +53,24 @@ impl World {
             }
             self.oracle.watches[index].dead.insert(group, (since, self.now));
             let status = self.status_of(index).filter(|status| status.hands);
-            if status
-                .and_then(|status| status.groups.into_iter().nth(group))
-                .is_some_and(|group| is_called_fine(&group))
+            if status.and_then(|status| status.groups.into_iter().nth(group)).is_some_and(|group| looks_healthy(&group))
             {
                 let (name, ms) = (&self.nodes[index].name, (self.now - since) / MS);
                 let what =
                     format!("{name} reports group {group} as healthy, but its service has been dead for {ms} ms");
-                self.oracle.break_rule(Invariant::L14, self.now, what);
+                self.oracle.violate(Invariant::L14, self.now, what);
             }
         }
     }
 
     /// Does the node claim that the group runs or is ready, while its service is detectably dead?
-    fn is_dead_all_the_same(&self, index: usize, group: usize, said: &Claim) -> bool {
+    fn is_dead_despite_claim(&self, index: usize, group: usize, said: &Claim) -> bool {
         let (node, resource) = (&self.nodes[index], &self.nodes[index].resources[group]);
-        let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.old;
+        let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.legacy;
         // Two cases are exempt: after a faked start the service is reported as unmonitored, and the simulated daemon
         // does not detect a manual stop.
         let dead = match said.state {
-            ClaimState::Running => resource.found != Condition::Running || resource.down.is_some(),
+            ClaimState::Running => resource.found != GroupCondition::Running || resource.down.is_some(),
             ClaimState::Idle | ClaimState::Want => {
                 self.is_warm(group) && said.fitness == Fitness::Fit && !resource.is_ready()
             }
@@ -77,7 +81,7 @@ impl World {
 }
 
 /// Would this status give an operator no reason to investigate?
-fn is_called_fine(group: &GroupStatus) -> bool {
-    let ready = group.warm.as_ref().is_some_and(|warm| warm.here == Warmth::Warm) && group.fitness == Fitness::Fit;
+fn looks_healthy(group: &GroupStatus) -> bool {
+    let ready = group.warm.as_ref().is_some_and(|warm| warm.here == WarmState::Warm) && group.fitness == Fitness::Fit;
     group.left_failed.is_none() && (group.here == ClaimState::Running || ready)
 }

@@ -3,12 +3,12 @@
 
 use super::Invariant;
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::{ClaimState, Fitness, GroupId, StopCause};
 
-impl World {
+impl SimWorld {
     /// Checks the target of a handover. Not called after a split brain, whose loser must stop in any case.
-    pub(super) fn judge_gift(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
+    pub(super) fn check_handover(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
         // The node has lost its right to the group, and must stop whatever its peer can do.
         if matches!(
             cause,
@@ -26,7 +26,7 @@ impl World {
             let name = &self.nodes[index].name;
             let what =
                 format!("{name} hands {group} over ({cause:?}) to a peer that last reported that it cannot run it");
-            self.oracle.break_rule(Invariant::L12, self.now, what);
+            self.oracle.violate(Invariant::L12, self.now, what);
         }
     }
 
@@ -35,11 +35,11 @@ impl World {
         // A new incarnation is not trusted at once.
         let doubt = 2 * nanos(self.plan.timing().keepalive());
         let known = self.oracle.life_heard_for(index, other).is_some_and(|span| span > doubt);
-        if self.nodes[other].old || self.oracle.doubtful(other) || !known {
+        if self.nodes[other].legacy || self.oracle.doubtful(other) || !known {
             return None;
         }
         let words = &self.oracle.words[index];
-        let said = words.last_said(other, group)?;
+        let said = words.peer_claim(other, group)?;
         let able = said.fitness == Fitness::Fit && said.state != ClaimState::Blocked && !words.is_leaving(other);
         Some(able)
     }

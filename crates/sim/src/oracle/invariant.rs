@@ -96,7 +96,7 @@ impl Invariant {
 
 /// A rule that was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Violation {
+pub struct InvariantViolation {
     /// The violated invariant.
     pub invariant: Invariant,
     /// The world time in nanoseconds.
@@ -105,7 +105,7 @@ pub struct Violation {
     pub what: String,
 }
 
-impl fmt::Display for Violation {
+impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // `cargo xtask mutants` parses this line in the simulator's output.
         write!(f, "{:?} broken at {:.3} s: {}", self.invariant, self.at as f64 / 1e9, self.what)

@@ -2,20 +2,20 @@
 
 use super::Invariant;
 use crate::clock::SECOND;
-use crate::world::World;
+use crate::world::SimWorld;
 
 /// The longest idle time in a shutdown. It includes up to four seconds of repeating the shutdown message to a legacy
 /// peer.
 const LONGEST_NS: u64 = 10 * SECOND;
 
-impl World {
+impl SimWorld {
     /// Checks every node that has announced its shutdown.
-    pub(crate) fn judge_leaving(&mut self) {
+    pub(crate) fn check_leaving(&mut self) {
         for index in 0..self.nodes.len() {
             let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
             let leaves = watch.beat.as_ref().is_some_and(|beat| beat.leaving);
             let idle = node.runs() && node.hands_up && node.resources.iter().all(|resource| resource.job.is_none());
-            if node.old || !leaves || !idle {
+            if node.legacy || !leaves || !idle {
                 self.oracle.watches[index].leaves_since = None;
                 continue;
             }
@@ -24,24 +24,24 @@ impl World {
             if self.now > since + LONGEST_NS {
                 let what =
                     format!("{} is shutting down and has no job left, but does not exit", self.nodes[index].name);
-                self.oracle.break_rule(Invariant::L7, self.now, what);
+                self.oracle.violate(Invariant::L7, self.now, what);
             }
         }
     }
 
     /// Checks S7: after a clean shutdown, a node holds only groups that failed to stop.
-    pub(crate) fn judge_exit(&mut self, index: usize) {
+    pub(crate) fn check_exit(&mut self, index: usize) {
         let node = &self.nodes[index];
-        if node.old || !node.hands_up {
+        if node.legacy || !node.hands_up {
             return;
         }
-        self.judge_warm_exit(index);
+        self.check_warm_exit(index);
         let node = &self.nodes[index];
         let watch = &self.oracle.watches[index];
         let left = (0..node.resources.len()).find(|g| node.resources[*g].holds && !watch.stuck.contains_key(g));
         if let Some(group) = left {
             let what = format!("{} exits while it holds group {group}", node.name);
-            self.oracle.break_rule(Invariant::S7, self.now, what);
+            self.oracle.violate(Invariant::S7, self.now, what);
         }
     }
 }

@@ -4,65 +4,65 @@
 use super::Invariant;
 use crate::clock::{MS, SECOND};
 use crate::run::nanos;
-use crate::world::World;
-use systole_core::{GroupId, Input, Lead};
+use crate::world::SimWorld;
+use systole_core::{GroupId, Input, LeaderState};
 
-impl World {
+impl SimWorld {
     /// Records the leader checks among a core's inputs.
     pub(super) fn note_lead(&mut self, index: usize, input: &Input) {
         let led = &mut self.oracle.watches[index].led;
         match input {
-            Input::Followed { group, lead, .. } => drop(led.insert(*group, *lead)),
+            Input::LeaderChecked { group, lead, .. } => drop(led.insert(*group, *lead)),
             Input::HandsDown => led.clear(),
             _ => {}
         }
     }
 
     /// Returns the last result of the leader check that the node's core received.
-    pub(super) fn told_lead(&self, index: usize, group: usize) -> Lead {
+    pub(super) fn reported_lead(&self, index: usize, group: usize) -> LeaderState {
         let id = self.plan.groups()[group].id;
         self.oracle.watches[index].led.get(&id).copied().unwrap_or_default()
     }
 
     /// Does the group follow no leader, or is this node the leader as far as it knows?
     pub(super) fn may_run_led(&self, index: usize, group: usize) -> bool {
-        !self.plan.groups()[group].follows || self.told_lead(index, group) == Lead::Here
+        !self.plan.groups()[group].follows || self.reported_lead(index, group) == LeaderState::Here
     }
 
     /// Checks the start of a group that the node does not hold yet.
-    pub(crate) fn judge_led_start(&mut self, index: usize, group: usize) {
+    pub(crate) fn check_led_start(&mut self, index: usize, group: usize) {
         if !self.may_run_led(index, group) {
-            let lead = self.told_lead(index, group);
+            let lead = self.reported_lead(index, group);
             let what = format!("{} starts group {group} although its leader check is {lead:?}", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::W4, self.now, what);
+            self.oracle.violate(Invariant::W4, self.now, what);
         }
     }
 
     /// Checks that a stop for a leader change agrees with the leader check.
-    pub(super) fn judge_led_release(&mut self, index: usize, id: GroupId, to: Option<usize>) {
+    pub(super) fn check_led_release(&mut self, index: usize, id: GroupId, to: Option<usize>) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else {
             return;
         };
-        let lead = self.told_lead(index, group);
-        if lead == Lead::Here || lead == Lead::Unclear && to.is_none() {
+        let lead = self.reported_lead(index, group);
+        if lead == LeaderState::Here || lead == LeaderState::Unclear && to.is_none() {
             let what = format!("{} stops {id} although its leader check is {lead:?}", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::W4, self.now, what);
+            self.oracle.violate(Invariant::W4, self.now, what);
         }
     }
 
     /// Checks that no group stays on a follower while the leader could run it.
-    pub(crate) fn judge_led(&mut self) {
+    pub(crate) fn check_led(&mut self) {
         for group in self.following() {
             for index in 0..self.nodes.len() {
                 let holds =
                     self.nodes[index].resources[group].holds && self.nodes[index].resources[group].job.is_none();
-                let could = |other: usize| other != index && self.could_relieve(other, index, group);
+                let could = |other: usize| other != index && self.could_take_over(other, index, group);
                 let wanted = holds
-                    && self.told_lead(index, group) != Lead::Here
+                    && self.reported_lead(index, group) != LeaderState::Here
                     && self.nodes[index].runs()
                     && self.nodes[index].hands_up
-                    && !self.nodes[index].old
-                    && !self.is_in_peace(index)
+                    && !self.nodes[index].legacy
+                    && !self.is_in_maintenance(index)
                     && !self.is_stuck(index, group)
                     && !self.misses_one_of_several(index)
                     && (0..self.nodes.len()).all(|node| !self.oracle.is_cloned(node, self.now))
@@ -77,7 +77,7 @@ impl World {
                     let ms = (self.now - since) / MS;
                     let what =
                         format!("{} keeps group {group} for {ms} ms, and another node leads", self.nodes[index].name);
-                    self.oracle.break_rule(Invariant::W4, self.now, what);
+                    self.oracle.violate(Invariant::W4, self.now, what);
                 }
             }
         }

@@ -2,16 +2,16 @@
 //! another node could run (L2).
 
 use super::Invariant;
-use crate::brain::Brain;
+use crate::brain::NodeLogic;
 use crate::clock::{MS, SECOND};
-use crate::network::Weather;
+use crate::network::NetworkConditions;
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::{Fitness, LinkName, NodeName};
 
-impl World {
+impl SimWorld {
     /// Checks S5 when a node declares a link dead.
-    pub(super) fn judge_link(&mut self, index: usize, peer: &NodeName, link: &LinkName) {
+    pub(super) fn check_link(&mut self, index: usize, peer: &NodeName, link: &LinkName) {
         let other = self.nodes.iter().position(|n| n.name == *peer);
         let link = self.links.iter().position(|(name, _)| name == link);
         let (Some(other), Some(link)) = (other, link) else { return };
@@ -25,38 +25,39 @@ impl World {
         }
         if silent < nanos(node.settings.timing.deadtime()) / 100 * 99 {
             let what = format!("{} declares a link to {peer} dead after only {} ms", node.name, silent / MS);
-            self.oracle.break_rule(Invariant::S5, self.now, what);
+            self.oracle.violate(Invariant::S5, self.now, what);
         }
     }
 
     /// Checks that no group stays on a node without carrier while a peer could take over.
-    pub(crate) fn judge_cables(&mut self) {
+    pub(crate) fn check_carrier(&mut self) {
         if self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0)) {
-            return self.oracle.watches.iter_mut().for_each(|watch| watch.uncabled.clear());
+            return self.oracle.watches.iter_mut().for_each(|watch| watch.no_carrier_since.clear());
         }
         for group in 0..self.plan.groups().len() {
             for index in 0..self.nodes.len() {
                 let stays = self.is_cut_off(index, group) && self.nodes[index].resources[group].job.is_none();
                 let cloned = |node: usize| self.oracle.is_cloned(node, self.now);
-                let could = |other: usize| other != index && !cloned(other) && self.could_relieve(other, index, group);
+                let could =
+                    |other: usize| other != index && !cloned(other) && self.could_take_over(other, index, group);
                 let wanted = stays
                     && !self.misses_one_of_several(index)
-                    && !self.is_in_peace(index)
+                    && !self.is_in_maintenance(index)
                     && self.nodes[index].runs()
                     && !cloned(index)
                     && (0..self.nodes.len()).any(could);
                 let watch = &mut self.oracle.watches[index];
                 if !wanted {
-                    watch.uncabled.remove(&group);
+                    watch.no_carrier_since.remove(&group);
                     continue;
                 }
-                let since = *watch.uncabled.entry(group).or_insert(self.now);
+                let since = *watch.no_carrier_since.entry(group).or_insert(self.now);
                 let allowed = 2 * nanos(self.plan.timing().keepalive()) + 2 * SECOND;
                 if self.now - since > allowed {
                     let ms = (self.now - since) / MS;
                     let name = &self.nodes[index].name;
                     let what = format!("{name} keeps group {group} without carrier for {ms} ms, another could take it");
-                    self.oracle.break_rule(Invariant::L2, self.now, what);
+                    self.oracle.violate(Invariant::L2, self.now, what);
                 }
             }
         }
@@ -79,20 +80,20 @@ impl World {
             .zip(&node.pulled)
             .any(|((l, _), causes)| *causes > 0 && needed.iter().any(|i| **i == *l.0));
         let stuck = self.is_stuck(index, group);
-        out && node.resources[group].holds && node.hands_up && !node.old && !stuck
+        out && node.resources[group].holds && node.hands_up && !node.legacy && !stuck
     }
 
     /// Could `other` take over? It must be healthy, claim that it can run the group, and exchange heartbeats with the
     /// holder.
-    pub(super) fn could_relieve(&self, other: usize, holder: usize, group: usize) -> bool {
+    pub(super) fn could_take_over(&self, other: usize, holder: usize, group: usize) -> bool {
         let node = &self.nodes[other];
         let id = node.settings.groups[group].id;
         let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
         let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|a| self.now - a < timeout);
         let beat = self.oracle.watches[other].beat.as_ref().filter(|beat| !beat.leaving);
         let claim = beat.and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
-        let calm = self.weather == Weather::default() && self.lossy_at.is_none_or(|at| at < self.now);
-        let whole = node.runs() && node.hands_up && node.pulled.iter().all(|causes| *causes == 0) && !node.old;
+        let calm = self.conditions == NetworkConditions::default() && self.lossy_at.is_none_or(|at| at < self.now);
+        let whole = node.runs() && node.hands_up && node.pulled.iter().all(|causes| *causes == 0) && !node.legacy;
         let fit = claim.is_some_and(|c| c.fitness == Fitness::Fit && !c.state.is_held());
         calm && whole && fit && hears(other, holder) && hears(holder, other)
     }
@@ -102,13 +103,13 @@ impl World {
         for (one, other) in nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other))) {
             let (name, peer) = (&self.nodes[one].name, &self.nodes[other].name);
             let Some(beat) = &self.oracle.watches[one].beat else {
-                return self.oracle.break_rule(rule, self.now, format!("{name} sends no heartbeats"));
+                return self.oracle.violate(rule, self.now, format!("{name} sends no heartbeats"));
             };
-            let Some(generation) = self.nodes[other].core.as_ref().and_then(Brain::generation) else { continue };
-            if one != other && !beat.hears.iter().any(|h| h.node == *peer && h.generation == generation) {
-                let said = beat.hears.iter().find(|h| h.node == *peer).map(|h| h.generation.0);
+            let Some(generation) = self.nodes[other].core.as_ref().and_then(NodeLogic::generation) else { continue };
+            if one != other && !beat.acks.iter().any(|h| h.node == *peer && h.generation == generation) {
+                let said = beat.acks.iter().find(|h| h.node == *peer).map(|h| h.generation.0);
                 let what = format!("{name} reports generation {said:?} of {peer} instead of {}", generation.0);
-                return self.oracle.break_rule(rule, self.now, what);
+                return self.oracle.violate(rule, self.now, what);
             }
         }
     }

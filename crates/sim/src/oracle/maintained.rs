@@ -3,26 +3,26 @@
 
 use crate::clock::SECOND;
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 
 /// The time for an ARP probe and the transit of a heartbeat.
 const SLACK_NS: u64 = 2 * SECOND;
 
-impl World {
+impl SimWorld {
     /// Is the node in maintenance, or in the grace period after it?
-    pub(crate) fn is_in_peace(&self, index: usize) -> bool {
-        self.nodes[index].maintained.is_some_and(|(at, _)| self.now - at <= self.since_peace())
+    pub(crate) fn is_in_maintenance(&self, index: usize) -> bool {
+        self.nodes[index].maintained.is_some_and(|(at, _)| self.now - at <= self.maintenance_grace())
     }
 
     /// Could a silent node still have its addresses, because maintenance extended their lifetime?
     pub(crate) fn may_have_stayed(&self, index: usize) -> bool {
         self.nodes.iter().enumerate().any(|(other, node)| {
             let end = node.maintained.map_or(0, |(_, end)| end);
-            (other == index || node.core.is_none()) && end > 0 && self.now <= end + self.since_peace()
+            (other == index || node.core.is_none()) && end > 0 && self.now <= end + self.maintenance_grace()
         })
     }
 
-    fn since_peace(&self) -> u64 {
+    fn maintenance_grace(&self) -> u64 {
         nanos(self.plan.timing().deadtime()) / 100 * 102 + SLACK_NS
     }
 }

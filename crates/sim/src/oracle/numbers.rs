@@ -8,15 +8,15 @@ const NUMBERS_MAX: usize = 1000;
 
 /// A sorted queue, because nearly all insertions and look-ups are at the newest end.
 #[derive(Debug, Clone)]
-pub(crate) struct Numbers<T>(VecDeque<((Generation, Sequence), T)>);
+pub(crate) struct SequenceMap<T>(VecDeque<((Generation, Sequence), T)>);
 
-impl<T> Default for Numbers<T> {
+impl<T> Default for SequenceMap<T> {
     fn default() -> Self {
-        Numbers(VecDeque::new())
+        SequenceMap(VecDeque::new())
     }
 }
 
-impl<T> Numbers<T> {
+impl<T> SequenceMap<T> {
     /// Returns the index of a number, or the index at which to insert it.
     fn place(&self, number: (Generation, Sequence)) -> Result<usize, usize> {
         match self.0.back() {

@@ -1,35 +1,35 @@
 //! Fast failure detection is on by default, so it must not leave a site worse off than deadtime alone (L15).
 
-use super::{Invariant, Violation};
-use crate::chronicle::Chronicle;
+use super::{Invariant, InvariantViolation};
+use crate::chronicle::RunLog;
 use crate::clock::MS;
-use crate::random::Random;
-use crate::run::live;
-use crate::script::Script;
-use crate::world::World;
+use crate::random::SeededRandom;
+use crate::run::apply_script;
+use crate::script::SimScript;
+use crate::world::SimWorld;
 use systole_core::FastDead;
 
 const TOLERANCE: u64 = 500 * MS;
 
 /// Plays the script in this world, and in a second one with `#@ fastdead off`, and compares the outage of each group.
-pub(crate) fn compare_with_deadtime(world: &mut World, script: &Script) -> Result<(), Violation> {
+pub(crate) fn compare_with_deadtime(world: &mut SimWorld, script: &SimScript) -> Result<(), InvariantViolation> {
     let mut plan = script.plan.clone();
     plan.settings.iter_mut().for_each(|settings| settings.timing = settings.timing.with_fastdead(FastDead::Off));
-    let without = outages(&mut World::new(plan, script.dice, false), script)?;
+    let without = outages(&mut SimWorld::new(plan, script.dice, false), script)?;
     let with = outages(world, script)?;
     for (group, (with, without)) in with.into_iter().zip(without).enumerate() {
         if with > without + TOLERANCE {
             let what =
                 format!("group {group} is down for {} ms, and for {} ms with fastdead off", with / MS, without / MS);
-            world.oracle.break_rule(Invariant::L15, world.now, what);
+            world.oracle.violate(Invariant::L15, world.now, what);
         }
     }
-    world.look()
+    world.check_invariants()
 }
 
-fn outages(world: &mut World, script: &Script) -> Result<Vec<u64>, Violation> {
-    (world.chronicle, world.durations) = (Some(Chronicle::default()), Some(Random::new(!script.dice)));
-    live(world, script)?;
+fn outages(world: &mut SimWorld, script: &SimScript) -> Result<Vec<u64>, InvariantViolation> {
+    (world.chronicle, world.durations) = (Some(RunLog::default()), Some(SeededRandom::new(!script.dice)));
+    apply_script(world, script)?;
     let chronicle = world.chronicle.take().unwrap_or_default();
     Ok((0..world.plan.groups().len()).map(|group| chronicle.figures(group, world.now).outage_ns).collect())
 }

@@ -1,28 +1,30 @@
 //! Tracks operators' moves for S10: a moved group stays where it is until its home node has failed and returned,
 //! regardless of earlier crashes. See words.rs for the check of a failback.
 
-use super::answers::meant;
-use crate::world::World;
+use super::answers::selects;
+use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_core::output::GroupChange;
-use systole_core::{Answer, Ask, AskId, Event, GroupCause, StartCause};
+use systole_core::{ClusterRequest, ClusterResponse, Event, GroupCause, RequestId, StartCause};
 
 /// The node to which an operator moved a group, and when the command succeeded.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Placed {
+pub(crate) struct ManualPlacement {
     node: usize,
     at: u64,
 }
 
-impl World {
+impl SimWorld {
     /// Records the groups that an operator's command is meant to move.
-    pub(super) fn note_move(&mut self, index: usize, id: AskId, ask: &Ask) {
+    pub(super) fn note_move(&mut self, index: usize, id: RequestId, ask: &ClusterRequest) {
         let node = &self.nodes[index];
         let is_meant = |group: usize| match (ask, &node.settings.groups[group]) {
-            (Ask::Standby { which }, g) => node.resources[group].holds && meant(*which, g.home() == Some(&node.name)),
-            (Ask::TakeoverNow | Ask::AcceptLoss, _) => true,
-            (Ask::Takeover { which }, g) => meant(*which, g.home() == Some(&node.name)),
-            (Ask::Move { group: key, node: to }, g) => {
+            (ClusterRequest::Standby { which }, g) => {
+                node.resources[group].holds && selects(*which, g.home() == Some(&node.name))
+            }
+            (ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss, _) => true,
+            (ClusterRequest::Takeover { which }, g) => selects(*which, g.home() == Some(&node.name)),
+            (ClusterRequest::Move { group: key, node: to }, g) => {
                 g.key == *key && (*to == node.name || node.resources[group].holds)
             }
             _ => false,
@@ -32,7 +34,7 @@ impl World {
     }
 
     /// Records whether a starting group was handed over by a peer, and whether that was a switchover.
-    pub(super) fn note_gift(&mut self, event: &Event) {
+    pub(super) fn note_handover(&mut self, event: &Event) {
         let Event::Group { group, change: GroupChange::Acquiring, cause, .. } = event else { return };
         let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
         // With more than two nodes, a home node that misses one peer is owed a failback of every group started
@@ -50,9 +52,9 @@ impl World {
     }
 
     /// Records where the groups run when a move is reported as done.
-    pub(super) fn note_moved(&mut self, index: usize, id: AskId, answer: &Answer) {
+    pub(super) fn note_moved(&mut self, index: usize, id: RequestId, answer: &ClusterResponse) {
         let groups = self.oracle.watches[index].moves.remove(&id.0);
-        if !matches!(answer, Answer::Done { .. }) {
+        if !matches!(answer, ClusterResponse::Done { .. }) {
             return;
         }
         for group in groups.into_iter().flatten() {
@@ -66,14 +68,14 @@ impl World {
             if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
                 // With more than two nodes, the response may be delayed by other groups.
                 let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };
-                self.oracle.placed.insert(group, Placed { node, at });
+                self.oracle.placed.insert(group, ManualPlacement { node, at });
             }
         }
     }
 
     /// Did an operator move the group to this node, and has its home node been up ever since?
     pub(super) fn is_placed_by_hand(&self, index: usize, group: usize, home: usize) -> bool {
-        let Some(Placed { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
+        let Some(ManualPlacement { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
         let was_there = |node: usize| self.nodes[node].booted_at < at;
         // For this node, a peer that it declared dead is gone until it is heard again.
         let died = self.oracle.watches[index].deaths.contains_key(&home);

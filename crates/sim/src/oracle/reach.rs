@@ -3,10 +3,10 @@
 
 use super::Invariant;
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::GroupId;
 
-impl World {
+impl SimWorld {
     /// Records a reply from a ping node.
     pub(crate) fn note_pinged(&mut self, index: usize, host: usize) {
         let own = self.nodes[index].own_time(self.now);
@@ -14,8 +14,8 @@ impl World {
     }
 
     /// Checks a handover to `other` because of ping nodes.
-    pub(super) fn judge_reach(&mut self, index: usize, group: GroupId, other: usize) {
-        self.drawn_off += 1;
+    pub(super) fn check_reach(&mut self, index: usize, group: GroupId, other: usize) {
+        self.ping_moves += 1;
         let settings = &self.nodes[index].settings;
         let (dead, deadping) = (nanos(settings.timing.deadtime()), nanos(settings.deadping));
         // A node cannot know that it was frozen until it receives a message sent after the freeze.
@@ -39,7 +39,7 @@ impl World {
         if !(0..self.hosts.len()).any(|host| lacks(host) && has(host)) {
             let (name, other) = (&self.nodes[index].name, &self.nodes[other].name);
             let what = format!("{name} hands {group} over, but reaches every ping node that {other} reaches");
-            self.oracle.break_rule(Invariant::W2, self.now, what);
+            self.oracle.violate(Invariant::W2, self.now, what);
         }
     }
 

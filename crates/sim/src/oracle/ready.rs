@@ -2,16 +2,16 @@
 
 mod services;
 
-use super::{Invariant, Violation, endings};
-use crate::agents::Manners;
-use crate::brain::Brain;
+use super::{Invariant, InvariantViolation, endings};
+use crate::agents::AgentFaultCounts;
+use crate::brain::NodeLogic;
 use crate::clock::SECOND;
-use crate::run::{nanos, served};
-use crate::script::Trouble;
-use crate::world::World;
+use crate::run::{check_served, nanos};
+use crate::script::LastingFault;
+use crate::world::SimWorld;
 use services::{ServiceChecks, active_nodes, demand_service};
 use systole_core::observer::Observer;
-use systole_core::readiness::Check;
+use systole_core::readiness::SafeguardCheck;
 use systole_core::readiness::service::{MISSES, ROUND};
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{Fitness, NodeState};
@@ -25,7 +25,7 @@ const PROMOTION: u64 = SECOND;
 
 /// Tests the promise on a clone of the world. After a violation the clone replaces the world, so that its trace is
 /// shown.
-pub(crate) fn demand_readiness(world: &mut World) -> Result<(), Violation> {
+pub(crate) fn demand_readiness(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let mut trial = world.clone();
     let verdict = lose_node_if_fine(&mut trial);
     world.totals.readiness_trials = trial.totals.readiness_trials;
@@ -36,7 +36,7 @@ pub(crate) fn demand_readiness(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Loses a node if none reports a problem for the lifetime of the evidence. A cluster that reports one has promised nothing.
-fn lose_node_if_fine(world: &mut World) -> Result<(), Violation> {
+fn lose_node_if_fine(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     // A store is checked no more often than every two seconds.
     let lifetime = 2 * nanos(world.plan.timing().deadtime()).max(2 * SECOND);
     let end = world.now + lifetime;
@@ -52,56 +52,57 @@ fn lose_node_if_fine(world: &mut World) -> Result<(), Violation> {
         // The evidence for services lives longer, and is waited for only where it matters.
         if world.now >= end && (rounds >= MISSES || !has_service_fault(world)) {
             demand_service(world)?;
-            return lose_node(world, lifetime).map_err(|violation| Violation { invariant: Invariant::V4, ..violation });
+            return lose_node(world, lifetime)
+                .map_err(|violation| InvariantViolation { invariant: Invariant::V4, ..violation });
         }
         world.run(STEP)?;
     }
     Ok(())
 }
 
-fn has_service_fault(world: &World) -> bool {
-    world.nodes.iter().flat_map(|node| &node.resources).any(|resource| resource.manners != Manners::default())
+fn has_service_fault(world: &SimWorld) -> bool {
+    world.nodes.iter().flat_map(|node| &node.resources).any(|resource| resource.faults != AgentFaultCounts::default())
 }
 
 /// Cuts the power or the network of a node. The other rules watch for a second active node and for a lost write meanwhile.
-fn lose_node(world: &mut World, lifetime: u64) -> Result<(), Violation> {
+fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolation> {
     // Earlier faults are no excuse once the nodes trust their safeguards.
     world.witness.misled = false;
     world.data.iter_mut().for_each(|data| data.excused = false);
     world.totals.readiness_trials += 1;
-    world.tell(|_| "no node has reported a problem".into());
+    world.trace(|_| "no node has reported a problem".into());
     let node = world.random.index(world.nodes.len());
     let fencing = if world.nodes[node].settings.fenced.is_empty() { 0 } else { FENCING };
-    let promotion = if world.with_copies().is_empty() { 0 } else { PROMOTION };
+    let promotion = if world.replicated_groups().is_empty() { 0 } else { PROMOTION };
     if world.random.chance(500) {
         world.power_cut(node, None);
         world.run(endings::failover_time(world) + fencing + promotion)?;
     } else {
         // A store that the nodes do not share does harm only if both still reach it.
-        let from_peer_only = Trouble::Pair { one: node, other: (node + 1) % world.nodes.len() };
-        let partition = if world.random.chance(500) { from_peer_only } else { Trouble::Alone { node } };
-        world.trouble(partition, true);
+        let from_peer_only = LastingFault::Pair { one: node, other: (node + 1) % world.nodes.len() };
+        let partition = if world.random.chance(500) { from_peer_only } else { LastingFault::Alone { node } };
+        world.set_fault(partition, true);
         world.run(lifetime + 10 * SECOND)?;
     }
-    served(world, Invariant::V4)?;
+    check_served(world, Invariant::V4)?;
     demand_commits(world)
 }
 
 /// A database that runs and commits nothing does not serve.
-fn demand_commits(world: &mut World) -> Result<(), Violation> {
-    for group in world.with_copies() {
-        let before = world.data[group].confirmed;
+fn demand_commits(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    for group in world.replicated_groups() {
+        let before = world.data[group].committed;
         world.run(STEP)?;
-        if world.data[group].confirmed == before {
-            world.oracle.break_rule(Invariant::V4, world.now, format!("group {group} commits no write"));
+        if world.data[group].committed == before {
+            world.oracle.violate(Invariant::V4, world.now, format!("group {group} commits no write"));
         }
     }
-    world.look()
+    world.check_invariants()
 }
 
 /// Would `systole status` exit with 0?
-fn is_fine(world: &World, node: usize) -> bool {
-    let (Some(Brain::Systole(core)), Some(mut status)) = (&world.nodes[node].core, world.status_of(node)) else {
+fn is_fine(world: &SimWorld, node: usize) -> bool {
+    let (Some(NodeLogic::Systole(core)), Some(mut status)) = (&world.nodes[node].core, world.status_of(node)) else {
         return false;
     };
     Observer::new(core, "").complete(core, &mut status);
@@ -110,13 +111,13 @@ fn is_fine(world: &World, node: usize) -> bool {
         node.state == NodeState::Active && node.hears_us != Some(false) && node.links.iter().all(|link| link.up)
     };
     // The hands process reports every full state directory. Only a write grant may depend on that report.
-    let can_persist = world.nodes[node].disk_manners.full == 0;
+    let can_persist = world.nodes[node].disk_faults.full == 0;
     let is_served = |group: &GroupStatus| {
         let is_fit = group.unfit.is_empty() && group.fitness == Fitness::Fit;
-        let is_in_sync = group.copy.as_ref().is_none_or(|replica| replica.complete && can_persist);
+        let is_in_sync = group.replica.as_ref().is_none_or(|replica| replica.complete && can_persist);
         group.owners.len() == 1 && group.starting.is_empty() && is_fit && is_in_sync
     };
-    status.safeguards.iter().all(Check::is_healthy)
+    status.safeguards.iter().all(SafeguardCheck::is_healthy)
         && status.nodes.iter().all(is_well)
         && status.groups.iter().all(is_served)
 }

@@ -1,15 +1,15 @@
 //! Checks the start of a group that another node actually holds. What the starting node could have known decides which
 //! invariant is violated: S1, S4, S5, S7 or S9.
 
-use super::unserved::Unstopped;
-use super::{Invariant, Latest, Number, Oracle};
+use super::unserved::ObservedFailedStops;
+use super::{Invariant, InvariantOracle, LatestBeat, MessageNumber};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
-impl Oracle {
+impl InvariantOracle {
     /// Records an authentic heartbeat of any age.
-    pub(super) fn note_latest(&mut self, to: usize, from: usize, number: Number, beat: &Arc<Beat>) {
+    pub(super) fn note_latest(&mut self, to: usize, from: usize, number: MessageNumber, beat: &Arc<Beat>) {
         let latest = &mut self.latest[to][from];
         latest.beat = Some(beat.clone());
         if number > latest.number {
@@ -30,8 +30,8 @@ impl Oracle {
     /// Records the state about a peer that a booting node reads from disk.
     pub(crate) fn remembers(&mut self, node: usize, other: usize, known: &(Generation, Sequence, BTreeSet<GroupId>)) {
         let (life, number, blocked) = known.clone();
-        self.watches[node].unstopped.insert(other, Unstopped::remembered(blocked.clone(), self.newest[node]));
-        self.latest[node][other] = Latest { number: (life, number), blocked, beat: None };
+        self.watches[node].unstopped.insert(other, ObservedFailedStops::remembered(blocked.clone(), self.newest[node]));
+        self.latest[node][other] = LatestBeat { number: (life, number), blocked, beat: None };
     }
 
     /// Returns the node's own running time at the last fresh message from `other`.
@@ -101,6 +101,6 @@ impl Oracle {
         };
         let ms = silent_ns.map_or("never heard".into(), |ns| format!("last heard {} ms ago", ns / 1_000_000));
         let what = format!("{me} starts {group}, which {holder} holds ({ms}, last claim {state:?})");
-        self.break_rule(rule, now, what);
+        self.violate(rule, now, what);
     }
 }

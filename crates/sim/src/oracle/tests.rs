@@ -3,22 +3,25 @@
 
 use super::*;
 use crate::clock::SECOND;
-use crate::network::{Medium, Recorded};
-use crate::plan::{Plan, groups_of, timing_of};
-use crate::random::Random;
-use crate::script::Trouble;
-use crate::world::World;
+use crate::network::{CapturedFrame, SimLinkKind};
+use crate::plan::{ClusterPlan, groups_of, timing_of};
+use crate::random::SeededRandom;
+use crate::script::LastingFault;
+use crate::world::SimWorld;
 use systole_core::output::GroupChange;
-use systole_core::{Ask, Event, Failback, GroupCause, Job, JobId, JobKind, LinkName, StartCause, StopCause, Which};
+use systole_core::{
+    ClusterRequest, Event, Failback, GroupCause, GroupSelection, Job, JobId, JobKind, LinkName, StartCause, StopCause,
+};
 
 mod causes;
 mod telling;
 
-fn quiet(nodes: usize) -> World {
+fn quiet(nodes: usize) -> SimWorld {
     let names: Vec<_> = ["ada", "bob", "cyd"].iter().take(nodes).map(|n| NodeName::new(n).unwrap()).collect();
-    let links = vec![(LinkName("eth0".into()), Medium::Lan), (LinkName("eth1".into()), Medium::Lan)];
+    let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), (LinkName("eth1".into()), SimLinkKind::Lan)];
     let timing = timing_of([1000, 3000, 5000, 15_000]);
-    let mut world = World::new(Plan::alike(&names, links, timing, Failback::Off, &groups_of(&names, 1)), 1, false);
+    let mut world =
+        SimWorld::new(ClusterPlan::uniform(&names, links, timing, Failback::Off, &groups_of(&names, 1)), 1, false);
     (0..nodes).for_each(|node| world.boot(node));
     world.run(20 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].holds, "the first node is home");
@@ -26,18 +29,18 @@ fn quiet(nodes: usize) -> World {
 }
 
 /// Shows the oracle an event about the first group, without any sentence.
-fn report(world: &mut World, node: usize, change: GroupChange, cause: Option<GroupCause>) {
+fn report(world: &mut SimWorld, node: usize, change: GroupChange, cause: Option<GroupCause>) {
     let group = world.nodes[node].settings.groups[0].id;
-    world.judge_event(node, &Event::Group { group, key: String::new(), change, why: String::new(), cause });
+    world.check_event(node, &Event::Group { group, key: String::new(), change, why: String::new(), cause });
 }
 
-pub(super) fn report_stop(world: &mut World, node: usize, cause: StopCause, to: Option<usize>) {
+pub(super) fn report_stop(world: &mut SimWorld, node: usize, cause: StopCause, to: Option<usize>) {
     let to = to.map(|to| world.nodes[to].name.clone());
     report(world, node, GroupChange::Releasing, Some(GroupCause::Stop { cause, to }));
 }
 
-fn move_away(world: &mut World) -> Result<(), Violation> {
-    world.ask(0, Ask::Standby { which: Which::All });
+fn move_away(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    world.ask(0, ClusterRequest::Standby { which: GroupSelection::All });
     world.run(10 * SECOND)
 }
 
@@ -54,13 +57,13 @@ fn a_move_in_an_honest_world_breaks_nothing() {
 fn a_stop_that_lies_is_found_as_a_start_before_the_stop() {
     for nodes in [2, 3] {
         let mut world = quiet(nodes);
-        world.nodes[0].resources[0].manners.stop_lies = true;
+        world.nodes[0].resources[0].faults.stop_lies = true;
         assert_eq!(move_away(&mut world).unwrap_err().invariant, Invariant::S7);
     }
 }
 
 #[test]
-fn a_third_node_that_holds_it_behind_everybodys_back_is_found() {
+fn unclaimed_second_holder_is_found() {
     let mut world = quiet(2);
     world.nodes[0].resources[0].holds = true;
     world.nodes[1].resources[0].holds = true;
@@ -88,27 +91,27 @@ fn a_generation_that_does_not_grow_is_found() {
 }
 
 #[test]
-fn a_start_against_a_fresh_word_is_found() {
+fn start_despite_a_fresh_claim_is_found() {
     let mut world = quiet(2);
     let group = world.nodes[1].settings.groups[0].id;
     assert_eq!(world.oracle.verdict(), Ok(()));
-    world.judge_start(1, 0);
+    world.check_start(1, 0);
     let broken = world.oracle.verdict().unwrap_err();
     assert_eq!(broken.invariant, Invariant::S4, "{broken}");
     assert!(broken.what.contains(&group.to_string()), "{broken}");
 }
 
 /// Runs a world that was tampered with, and returns the invariant that it violates.
-fn broken(world: &mut World, span: u64) -> Invariant {
+fn broken(world: &mut SimWorld, span: u64) -> Invariant {
     world.run(span).unwrap_err().invariant
 }
 
-fn now_broken(world: &World) -> Invariant {
+fn now_broken(world: &SimWorld) -> Invariant {
     world.oracle.verdict().unwrap_err().invariant
 }
 
 #[test]
-fn who_says_that_it_runs_what_has_expired_is_found() {
+fn running_claim_after_address_expiry_is_found() {
     let mut world = quiet(2);
     world.oracle.note_lapse(0, 0);
     world.nodes[0].resources[0].holds = false;
@@ -137,10 +140,10 @@ fn a_message_that_nobody_said_is_found() {
     let mut world = quiet(2);
     let recorded = world.recorded.iter().find(|r| r.from == 0).unwrap().clone();
     let mut message = world.reader.read(&recorded.parcel, &world.keys, false).unwrap();
-    world.judge_hearing(1, 0, 0, &message, world.now);
+    world.check_received(1, 0, 0, &message, world.now);
     assert_eq!(world.oracle.verdict(), Ok(()));
     message.sequence = message.sequence.map(|Sequence(number)| Sequence(number + 10_000));
-    world.judge_hearing(1, 0, 0, &message, world.now);
+    world.check_received(1, 0, 0, &message, world.now);
     assert_eq!(now_broken(&world), Invariant::S13);
 }
 
@@ -151,27 +154,27 @@ fn nodes_that_do_not_hear_each_other_are_found() {
         world.demand_one_view(&[0, 1, 2], rule);
         assert_eq!(world.oracle.verdict(), Ok(()));
         let beat = world.oracle.watches[0].beat.as_mut().unwrap();
-        std::sync::Arc::make_mut(beat).hears.clear();
+        std::sync::Arc::make_mut(beat).acks.clear();
         world.demand_one_view(&[0, 1, 2], rule);
         assert_eq!(now_broken(&world), rule);
     }
 }
 
 #[test]
-fn who_ends_with_something_in_its_hands_is_found() {
+fn exit_while_holding_a_group_is_found() {
     let mut world = quiet(2);
-    world.judge_exit(1);
+    world.check_exit(1);
     assert_eq!(world.oracle.verdict(), Ok(()));
-    world.judge_exit(0);
+    world.check_exit(0);
     assert_eq!(now_broken(&world), Invariant::S7);
 }
 
 #[test]
-fn a_refused_question_that_happens_later_is_found() {
+fn late_effect_of_a_refused_command_is_found() {
     let mut world = quiet(2);
     world.oracle.watches[1].refused.insert(0);
     let group = world.nodes[1].settings.groups[0].id;
-    world.judge_wish(1, 0, group);
+    world.check_handover_request(1, 0, group);
     assert_eq!(now_broken(&world), Invariant::S7);
 }
 
@@ -179,14 +182,14 @@ fn a_refused_question_that_happens_later_is_found() {
 fn an_announcement_without_an_address_is_found() {
     let mut world = quiet(2);
     let group = world.nodes[1].settings.groups[0].id;
-    world.judge_job(1, &Job { id: JobId(1), group, kind: JobKind::Announce, with: None, addresses_first: false });
+    world.check_job(1, &Job { id: JobId(1), group, kind: JobKind::Announce, with: None, addresses_first: false });
     assert_eq!(now_broken(&world), Invariant::L5);
 }
 
 #[test]
-fn a_taker_that_does_not_announce_when_the_sleeper_has_let_go_is_found() {
+fn missing_announcement_after_a_stalled_peer_returns_is_found() {
     let mut world = quiet(2);
-    world.pause(0, 12 * SECOND);
+    world.stall(0, 12 * SECOND);
     world.run(40 * SECOND).unwrap();
     assert!(world.nodes[1].resources[0].holds, "ada slept");
     report(&mut world, 1, GroupChange::Acquiring, Some(GroupCause::Start(StartCause::PeerSilent)));
@@ -198,22 +201,22 @@ fn a_slow_handover_is_found() {
     let mut world = quiet(2);
     endings::leave(&mut world, 0).unwrap();
     let mut world = quiet(2);
-    world.nodes[0].resources[0].manners.slow = 1;
+    world.nodes[0].resources[0].faults.slow = 1;
     assert_eq!(endings::leave(&mut world, 0).unwrap_err().invariant, Invariant::L7);
 }
 
 #[test]
-fn who_was_to_leave_and_stays_without_work_is_found() {
+fn stuck_shutdown_is_found() {
     let mut world = quiet(2);
     let mut beat = world.oracle.watches[0].beat.as_deref().unwrap().clone();
     beat.leaving = true;
     world.oracle.watches[0].beat = Some(std::sync::Arc::new(beat));
     for _ in 0..2 {
-        world.judge_leaving();
+        world.check_leaving();
         assert_eq!(world.oracle.verdict(), Ok(()));
         world.now += 6 * SECOND;
     }
-    world.judge_leaving();
+    world.check_leaving();
     assert_eq!(now_broken(&world), Invariant::L7);
 }
 
@@ -238,21 +241,21 @@ fn a_question_without_an_answer_is_found() {
     let mut world = quiet(2);
     world.ask_status(0);
     assert_eq!(world.oracle.verdict(), Ok(()));
-    world.judge_told(0, world.oracle.answered);
+    world.check_responded(0, world.oracle.answered);
     assert_eq!(now_broken(&world), Invariant::L10);
 }
 
 #[test]
 fn frames_that_change_something_are_found() {
     let mut world = quiet(2);
-    world.judge_repeats(1);
+    world.check_repeats(1);
     assert_eq!(world.oracle.verdict(), Ok(()));
     world.recorded.clear();
-    world.trouble(Trouble::Alone { node: 0 }, true);
+    world.set_fault(LastingFault::Alone { node: 0 }, true);
     world.run(3 * SECOND).unwrap();
     // These frames were never delivered, so they are new to the peer.
     let recorded: Vec<_> = world.recorded.iter().filter(|r| r.from == 0).cloned().collect();
-    let mut read = |r: Recorded| Some((r.link, world.reader.read(&r.parcel, &world.keys, false).ok()?));
+    let mut read = |r: CapturedFrame| Some((r.link, world.reader.read(&r.parcel, &world.keys, false).ok()?));
     let frames: Vec<_> = recorded.into_iter().filter_map(&mut read).collect();
     world.compare(1, &frames);
     assert_eq!(now_broken(&world), Invariant::S12);
@@ -262,7 +265,7 @@ fn frames_that_change_something_are_found() {
 fn a_link_that_dies_too_early_is_found() {
     let mut world = quiet(2);
     let (peer, link) = (world.nodes[0].name.clone(), world.links[0].0.clone());
-    world.judge_link(1, &peer, &link);
+    world.check_link(1, &peer, &link);
     assert_eq!(now_broken(&world), Invariant::S5);
 }
 
@@ -279,10 +282,10 @@ fn a_group_without_a_cable_that_stays_is_found() {
 fn a_takeover_that_takes_too_long_is_found() {
     let late = |dice| {
         let mut world = quiet(2);
-        world.random = Random::new(dice);
+        world.random = SeededRandom::new(dice);
         // Without a neighbour the failure is detected only at deadtime, which leaves no time for a slow start.
         world.plan.neighbours = false;
-        world.nodes.iter_mut().for_each(|node| node.resources[0].manners.slow = 1);
+        world.nodes.iter_mut().for_each(|node| node.resources[0].faults.slow = 1);
         endings::lose_one(&mut world).err().map(|broken| broken.invariant)
     };
     let found: Vec<_> = (0..24).filter_map(late).collect();
@@ -291,14 +294,14 @@ fn a_takeover_that_takes_too_long_is_found() {
 
 #[test]
 fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
-    let start = |world: &mut World, node: usize| {
+    let start = |world: &mut SimWorld, node: usize| {
         let group = world.nodes[node].settings.groups[0].id;
-        world.judge_job(node, &Job { id: JobId(1), group, kind: JobKind::Start, with: None, addresses_first: false });
+        world.check_job(node, &Job { id: JobId(1), group, kind: JobKind::Start, with: None, addresses_first: false });
     };
     let mut world = quiet(2);
     world.plan.settings.iter_mut().for_each(|settings| settings.groups[0].warm = true);
     start(&mut world, 1);
-    world.judge_exit(1);
+    world.check_exit(1);
     assert_eq!(world.oracle.verdict(), Ok(()));
     for node in [0, 1] {
         (world.nodes[node].resources[0].down, world.nodes[node].resources[0].told) = (Some(3), Some(3));
@@ -310,13 +313,13 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
     let mut world = quiet(2);
     world.plan.settings.iter_mut().for_each(|settings| settings.groups[0].warm = true);
     world.nodes[1].resources[0].warm = true;
-    world.judge_exit(1);
+    world.check_exit(1);
     assert_eq!(now_broken(&world), Invariant::W1);
 }
 
 #[test]
-fn a_group_that_is_given_to_who_cannot_take_it_is_found() {
-    let give = |world: &mut World, (cause, to)| {
+fn handover_to_an_unfit_peer_is_found() {
+    let give = |world: &mut SimWorld, (cause, to)| {
         report_stop(world, 0, cause, to);
         report(world, 0, GroupChange::Released, None);
     };
@@ -332,20 +335,20 @@ fn a_group_that_is_given_to_who_cannot_take_it_is_found() {
 }
 
 #[test]
-fn an_early_verdict_without_a_silent_wire_is_found() {
+fn fast_detection_without_an_arp_probe_is_found() {
     let mut world = quiet(2);
     let dead = crate::run::nanos(world.plan.timing().deadtime());
-    world.judge_early(1, 0, dead);
+    world.check_early(1, 0, dead);
     assert_eq!(world.oracle.verdict(), Ok(()), "no ARP probe is needed after deadtime");
-    world.judge_early(1, 0, dead / 2);
+    world.check_early(1, 0, dead / 2);
     assert_eq!(now_broken(&world), Invariant::S5);
 }
 
 /// A cluster that pings a host.
-fn pinging() -> World {
+fn pinging() -> SimWorld {
     let mut world = quiet(2);
     world.plan.pinging(1);
-    let mut world = World::new(world.plan, 1, false);
+    let mut world = SimWorld::new(world.plan, 1, false);
     (0..2).for_each(|node| world.boot(node));
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].holds);
@@ -355,14 +358,14 @@ fn pinging() -> World {
 #[test]
 fn a_group_moves_to_the_node_that_reaches_a_host_and_for_nothing_else() {
     let mut world = pinging();
-    world.trouble(Trouble::Unanswered { host: 0, by: None }, true);
+    world.set_fault(LastingFault::Unanswered { host: 0, by: None }, true);
     world.run(60 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].holds, "nobody reaches more");
-    world.trouble(Trouble::Unanswered { host: 0, by: None }, false);
-    world.trouble(Trouble::Unanswered { host: 0, by: Some(0) }, true);
+    world.set_fault(LastingFault::Unanswered { host: 0, by: None }, false);
+    world.set_fault(LastingFault::Unanswered { host: 0, by: Some(0) }, true);
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[1].resources[0].holds);
-    assert_eq!(world.drawn_off, 1);
+    assert_eq!(world.ping_moves, 1);
 
     let mut world = pinging();
     report_stop(&mut world, 0, StopCause::FewerPings, Some(1));

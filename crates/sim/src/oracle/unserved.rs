@@ -2,12 +2,12 @@
 
 use super::Invariant;
 use crate::acting::pairs;
-use crate::agents::Manners;
+use crate::agents::AgentFaultCounts;
 use crate::clock::{MS, SECOND};
-use crate::fault::Fault;
-use crate::network::{Weather, Wire};
+use crate::fault::SimFaultKind;
+use crate::network::{LinkDirection, NetworkConditions};
 use crate::run::nanos;
-use crate::world::World;
+use crate::world::SimWorld;
 use std::collections::BTreeSet;
 use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
@@ -18,7 +18,7 @@ const PORT_BLOCKED_NS: u64 = 61 * SECOND;
 
 /// The groups that a peer has failed to stop, according to any of its heartbeats, including replays.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Unstopped {
+pub(super) struct ObservedFailedStops {
     groups: BTreeSet<GroupId>,
     /// The failed stops count until the peer acknowledges a message of this node above this number.
     above: (Generation, Sequence),
@@ -30,10 +30,10 @@ pub(super) struct Unstopped {
     believed: bool,
 }
 
-impl Unstopped {
+impl ObservedFailedStops {
     /// Restores the record from disk. `said` is this node's own newest number.
-    pub(super) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> Unstopped {
-        Unstopped { groups, above: said, ..Unstopped::default() }
+    pub(super) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> ObservedFailedStops {
+        ObservedFailedStops { groups, above: said, ..ObservedFailedStops::default() }
     }
 
     pub(super) fn contains(&self, group: GroupId) -> bool {
@@ -41,11 +41,12 @@ impl Unstopped {
     }
 }
 
-impl World {
+impl SimWorld {
     /// Checks a group that no node holds. Each node has its own deadline to start it.
-    pub(crate) fn judge_unserved(&mut self, group: usize) {
+    pub(crate) fn check_unserved(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
-            let could = self.could_serve(index, group) && !self.is_in_peace(index) && !self.may_wait_for_silence(index);
+            let could =
+                self.could_serve(index, group) && !self.is_in_maintenance(index) && !self.may_wait_for_silence(index);
             let watch = &mut self.oracle.watches[index];
             if !could {
                 watch.idle.remove(&group);
@@ -63,7 +64,7 @@ impl World {
                     "group {group} is down, although {} has been able to run it for {ms} ms",
                     self.nodes[index].name
                 );
-                self.oracle.break_rule(Invariant::L13, self.now, what);
+                self.oracle.violate(Invariant::L13, self.now, what);
             }
         }
     }
@@ -71,8 +72,8 @@ impl World {
     /// May the node wait although a peer is dead? Maintenance may have extended the peer's addresses. Also, after a
     /// replug, the death of the only neighbour looks like a blocked port.
     fn may_wait_for_silence(&self, index: usize) -> bool {
-        let is_replugged = self.nodes[index].uncabled_at.is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
-        let may_be_blocked = is_replugged && !self.plan.neighbours && self.injected.times(Fault::Router) > 0;
+        let is_replugged = self.nodes[index].unplugged_at.is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
+        let may_be_blocked = is_replugged && !self.plan.neighbours && self.injected.times(SimFaultKind::Router) > 0;
         self.nodes.iter().any(|node| node.core.is_none()) && (self.may_have_stayed(index) || may_be_blocked)
     }
 
@@ -84,7 +85,7 @@ impl World {
             unstopped.begun = unstopped.life == Generation::default();
             (unstopped.life, unstopped.believed, unstopped.above) = (life, false, newest);
         }
-        let answer = beat.hears.iter().find(|hears| hears.node == self.nodes[to].name);
+        let answer = beat.acks.iter().find(|hears| hears.node == self.nodes[to].name);
         if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
             // The earlier incarnation is still running, although a message named a newer one.
             let goes_on = life < unstopped.life;
@@ -100,7 +101,7 @@ impl World {
     }
 
     /// Records that a node has accepted a new incarnation of a peer.
-    pub(super) fn note_life(&mut self, of: &NodeName, by: usize) {
+    pub(super) fn note_incarnation(&mut self, of: &NodeName, by: usize) {
         let (newest, of) = (self.oracle.newest[by], self.nodes.iter().position(|node| node.name == *of));
         if let Some(unstopped) = of.and_then(|of| self.oracle.watches[by].unstopped.get_mut(&of)) {
             (unstopped.begun, unstopped.believed, unstopped.above) = (true, true, newest);
@@ -115,7 +116,7 @@ impl World {
     }
 
     /// Resets the deadlines of a group that some node holds.
-    pub(crate) fn is_served(&mut self, group: usize) {
+    pub(crate) fn note_served(&mut self, group: usize) {
         for watch in &mut self.oracle.watches {
             watch.idle.remove(&group);
         }
@@ -123,9 +124,9 @@ impl World {
 
     /// Is the node healthy, with no known reason against the start and no peer to wait for?
     fn could_serve(&self, index: usize, group: usize) -> bool {
-        let calm = self.weather == Weather::default() && !self.nodes.iter().any(|n| n.old);
+        let calm = self.conditions == NetworkConditions::default() && !self.nodes.iter().any(|n| n.legacy);
         calm && self.all_hear_each_other()
-            && self.is_whole(index, group)
+            && self.is_healthy(index, group)
             && (0..self.nodes.len()).all(|other| other == index || self.would_not_object(index, other, group))
     }
 
@@ -139,7 +140,7 @@ impl World {
     }
 
     /// Are the node, its links and the group's agents healthy?
-    fn is_whole(&self, index: usize, group: usize) -> bool {
+    fn is_healthy(&self, index: usize, group: usize) -> bool {
         let node = &self.nodes[index];
         let settings = &node.settings.groups[group];
         let free = |beat: &Beat| beat.claims.iter().any(|claim| claim.group == settings.id && !claim.state.is_held());
@@ -150,7 +151,7 @@ impl World {
             && self.has_been_awake(index)
             && settings.rank(&node.name).is_some()
             && self.may_run_led(index, group)
-            && node.resources[group].manners == Manners::default()
+            && node.resources[group].faults == AgentFaultCounts::default()
             // An agent that is already hanging outlasts the end of the fault.
             && node.resources[group].job.is_none()
             && !self.is_stuck(index, group)
@@ -162,13 +163,13 @@ impl World {
     fn has_been_awake(&self, index: usize) -> bool {
         let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
         let node = &self.nodes[index];
-        let since = node.away_at.max(node.uncabled_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
+        let since = node.away_at.max(node.unplugged_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
         // A node waits for deadtime after losing all carriers, and a direct cable has none while the peer is off.
-        let rewired = |wire: &Wire| wire.broken_at.is_some_and(|at| at >= lately);
+        let rewired = |wire: &LinkDirection| wire.broken_at.is_some_and(|at| at >= lately);
         !self.wires.iter().any(rewired)
             && since.is_none_or(|at| at < lately)
             && self.lossy_at.is_none_or(|at| at < lately)
-            && self.weather_at <= lately
+            && self.conditions_changed_at <= lately
     }
 
     /// Is `other` no obstacle to the start? It must be connected and not hold the group, or have been dead for long
@@ -192,12 +193,12 @@ impl World {
             let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
             let unread = self.oracle.watches[index].unread.get(&other).copied().unwrap_or_default();
             // A peer of which only the shutdown message arrived is waited for as at start-up.
-            let known = self.oracle.words[index].last_said(other, id).is_some();
+            let known = self.oracle.words[index].peer_claim(other, id).is_some();
             return known
-                && self.would_be_seconded(index, other)
+                && self.would_have_quorum(index, other)
                 && self.now - heard.max(unread) > dead.max(away) / 100 * 102;
         }
-        let held = self.oracle.words[index].last_said(other, id).is_none_or(|claim| claim.state.is_held());
+        let held = self.oracle.words[index].peer_claim(other, id).is_none_or(|claim| claim.state.is_held());
         !held && self.has_been_awake(other) && self.nodes[other].hands_up
     }
 }

@@ -2,17 +2,17 @@
 //! warm services. If no node has the group, the start is allowed, since it may repair the service.
 
 use super::Invariant;
-use crate::world::World;
+use crate::world::SimWorld;
 use systole_core::{Job, JobKind};
 
-impl World {
+impl SimWorld {
     /// Do services of the group run on every node?
     pub(crate) fn is_warm(&self, group: usize) -> bool {
         self.plan.groups().get(group).is_some_and(|g| g.warm)
     }
 
     /// Checks the start of a group that the node does not hold yet.
-    pub(super) fn judge_warm_start(&mut self, index: usize, group: usize, job: &Job) {
+    pub(super) fn check_warm_start(&mut self, index: usize, group: usize, job: &Job) {
         let resource = &self.nodes[index].resources[group];
         // After a stall, the report of the failure may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
@@ -25,19 +25,19 @@ impl World {
         if job.kind == JobKind::Start && self.is_warm(group) && !holds && told && served {
             let what =
                 format!("{} takes {}, and knows that its service there is dead", self.nodes[index].name, job.group);
-            self.oracle.break_rule(Invariant::W1, self.now, what);
+            self.oracle.violate(Invariant::W1, self.now, what);
         }
     }
 
     /// Checks that no warm service runs after a clean shutdown.
-    pub(super) fn judge_warm_exit(&mut self, index: usize) {
+    pub(super) fn check_warm_exit(&mut self, index: usize) {
         let node = &self.nodes[index];
         let watch = &self.oracle.watches[index];
         let stuck = |group: usize| watch.stuck.contains_key(&group) || watch.warm_stuck.contains(&group);
         let left = (0..node.resources.len()).find(|g| self.is_warm(*g) && node.resources[*g].warm && !stuck(*g));
         if let Some(group) = left {
             let what = format!("{} exits and leaves the warm service of group {group} running", node.name);
-            self.oracle.break_rule(Invariant::W1, self.now, what);
+            self.oracle.violate(Invariant::W1, self.now, what);
         }
     }
 }

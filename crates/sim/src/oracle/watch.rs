@@ -1,15 +1,15 @@
 //! The oracle's record of each node since its boot: heartbeats, jobs, links and operators' commands.
 
-use super::numbers::Numbers;
-use super::sleepers::Sleeper;
-use super::unserved::Unstopped;
+use super::numbers::SequenceMap;
+use super::sleepers::SilentHolder;
+use super::unserved::ObservedFailedStops;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use systole_core::{Beat, Body, Generation, GroupId, JobId, Lead, Message, Pulse, Sequence};
+use systole_core::{Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence};
 
 /// The oracle's observations of one incarnation of a node. Keys are indexes of groups, peers and links.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Watch {
+pub(crate) struct NodeObservations {
     /// The newest number delivered from each peer, in any message. Older messages do not prove that the peer is alive.
     pub(super) newest: BTreeMap<usize, (Generation, Sequence)>,
     /// The newest shutdown message of each peer from whose incarnation nothing else has arrived.
@@ -33,7 +33,7 @@ pub(crate) struct Watch {
     /// Since when the node could have started each group that is down.
     pub(super) idle: BTreeMap<usize, u64>,
     /// The failed stops of each peer.
-    pub(super) unstopped: BTreeMap<usize, Unstopped>,
+    pub(super) unstopped: BTreeMap<usize, ObservedFailedStops>,
     /// When each peer was last declared dead.
     pub(super) deaths: BTreeMap<usize, u64>,
     /// The groups that the node has reported as stopping.
@@ -48,9 +48,9 @@ pub(crate) struct Watch {
     /// The newest number from each peer on each link, and the node's running time at its arrival.
     pub(super) links: BTreeMap<(usize, usize), ((Generation, Sequence), u64)>,
     /// The groups that were taken over from a silent peer.
-    pub(super) sleepers: BTreeMap<usize, Sleeper>,
+    pub(super) sleepers: BTreeMap<usize, SilentHolder>,
     /// Since when a group is served without carrier, although another node could take it.
-    pub(super) uncabled: BTreeMap<usize, u64>,
+    pub(super) no_carrier_since: BTreeMap<usize, u64>,
     /// The groups that each pending command requests on this node.
     pub(super) asked: BTreeMap<u64, BTreeSet<usize>>,
     /// The groups that each pending command is meant to move.
@@ -64,21 +64,21 @@ pub(crate) struct Watch {
     /// The longest heartbeat gap of the past week that the core knows of.
     pub(super) known_gap_ms: Option<u64>,
     /// The longest gap in the host probe that the core has persisted.
-    pub(crate) pulse_gap_ms: u64,
+    pub(crate) probe_gap_ms: u64,
     /// The groups whose last ARP probe got no reply.
-    pub(crate) silent_wire: BTreeSet<usize>,
+    pub(crate) unanswered_arp: BTreeSet<usize>,
     /// The node's running time when each peer's host last rejected its heartbeats.
     pub(crate) unreachable: BTreeMap<usize, u64>,
     /// When a frame in each peer's name was last rejected. Its sender is alive, and may still hold groups.
     pub(crate) unread: BTreeMap<usize, u64>,
     /// The results of probing each peer's host since its last message or reply, with the node's running time.
-    pulses: BTreeMap<usize, Vec<(u64, Pulse)>>,
+    host_probes: BTreeMap<usize, Vec<(u64, HostCheckResult)>>,
     /// Since when each group has been unreachable here while the peer is reachable.
     pub(super) unreached: BTreeMap<usize, u64>,
     /// The groups that an operator moved here although clients do not reach the node.
     pub(super) sent: BTreeSet<usize>,
     /// The last leader check of each group. `unled` records since when a group has stayed although a peer leads.
-    pub(super) led: BTreeMap<GroupId, Lead>,
+    pub(super) led: BTreeMap<GroupId, LeaderState>,
     pub(super) unled: BTreeMap<usize, u64>,
     /// The node's running time at the last reply from each ping node.
     pub(super) pinged: BTreeMap<usize, u64>,
@@ -87,26 +87,30 @@ pub(crate) struct Watch {
     /// Since when the node has been shutting down with no job left.
     pub(super) leaves_since: Option<u64>,
     /// The numbers received from each peer.
-    pub(crate) numbers: BTreeMap<usize, Numbers<()>>,
+    pub(crate) numbers: BTreeMap<usize, SequenceMap<()>>,
 }
 
-impl Watch {
-    pub(crate) fn note_pulse(&mut self, other: usize, pulse: Pulse, own: u64, heard_own: Option<u64>) {
-        let pulses = self.pulses.entry(other).or_default();
+impl NodeObservations {
+    pub(crate) fn note_host_probe(&mut self, other: usize, pulse: HostCheckResult, own: u64, heard_own: Option<u64>) {
+        let pulses = self.host_probes.entry(other).or_default();
         // A reply cancels all earlier failed probes.
-        pulses.retain(|(at, _)| pulse != Pulse::Beats && heard_own.is_none_or(|heard| *at > heard));
+        pulses.retain(|(at, _)| pulse != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
         pulses.push((own, pulse));
     }
 
     /// Returns the results of probing a peer's host since its last message.
-    pub(crate) fn pulses_since(&self, other: usize, heard_own: Option<u64>) -> impl Iterator<Item = Pulse> + '_ {
-        let since = self.pulses.get(&other).into_iter().flatten();
+    pub(crate) fn host_probes_since(
+        &self,
+        other: usize,
+        heard_own: Option<u64>,
+    ) -> impl Iterator<Item = HostCheckResult> + '_ {
+        let since = self.host_probes.get(&other).into_iter().flatten();
         since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, pulse)| *pulse)
     }
 
     /// Records a number, and returns whether it is the peer's newest. A shutdown message that arrives `alone`, before
     /// anything else of its incarnation, takes effect only once that incarnation is established.
-    pub(super) fn is_news(&mut self, from: usize, number: (Generation, Sequence), alone: bool) -> bool {
+    pub(super) fn accept_if_newest(&mut self, from: usize, number: (Generation, Sequence), alone: bool) -> bool {
         if self.newest.get(&from) >= Some(&number) {
             return false;
         }
@@ -115,7 +119,7 @@ impl Watch {
             *goodbye = number.max(*goodbye);
             return false;
         }
-        self.is_open(from, number.0);
+        self.apply_deferred_shutdown(from, number.0);
         let newest = self.newest.entry(from).or_default();
         *newest = number.max(*newest);
         true
@@ -123,13 +127,13 @@ impl Watch {
 
     /// Establishes an incarnation if the message is a heartbeat, of any age.
     pub(super) fn opens(&mut self, from: usize, message: &Message) {
-        if let (Body::Status { .. }, Some(life)) = (&message.body, message.generation) {
-            self.is_open(from, life);
+        if let (MessageBody::Status { .. }, Some(life)) = (&message.body, message.generation) {
+            self.apply_deferred_shutdown(from, life);
         }
     }
 
     /// Applies a deferred shutdown message of this incarnation.
-    fn is_open(&mut self, from: usize, life: Generation) {
+    fn apply_deferred_shutdown(&mut self, from: usize, life: Generation) {
         if let Some(goodbye) = self.goodbyes.get(&from).copied().filter(|goodbye| goodbye.0 == life) {
             self.goodbyes.remove(&from);
             let newest = self.newest.entry(from).or_default();
@@ -138,7 +142,7 @@ impl Watch {
     }
 
     /// Records the groups that this heartbeat claims to hold.
-    pub(super) fn finds(&mut self, beat: &Beat, now: u64) {
+    pub(super) fn note_held_groups(&mut self, beat: &Beat, now: u64) {
         let held = beat.claims.iter().filter(|claim| claim.state.is_held());
         self.had.extend(held.map(|claim| (claim.group, now)));
     }

@@ -3,12 +3,12 @@
 
 use super::Invariant;
 use crate::clock::{MS, SECOND};
-use crate::world::World;
+use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::output::GroupChange;
 use systole_core::{
-    Beat, Body, Claim, ClaimState, Condition, Event, Failback, Generation, GroupCause, GroupId, Message, NodeName,
-    Sequence, StopCause,
+    Beat, Claim, ClaimState, Event, Failback, Generation, GroupCause, GroupCondition, GroupId, Message, MessageBody,
+    NodeName, Sequence, StopCause,
 };
 
 /// The longest time for which a group may be claimed as starting or stopping without a job.
@@ -16,7 +16,7 @@ const WORKLESS_NS: u64 = 3 * SECOND;
 
 /// The claims that a node has sent and received since it booted.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Words {
+pub(crate) struct ClaimHistory {
     said: BTreeMap<GroupId, Claim>,
     /// The last claim received from each peer.
     heard: BTreeMap<(usize, GroupId), Claim>,
@@ -35,9 +35,9 @@ pub(crate) struct Words {
     workless: BTreeMap<GroupId, u64>,
 }
 
-impl Words {
+impl ClaimHistory {
     /// Records an authentic heartbeat of any age.
-    pub(super) fn heard_ever(&mut self, from: usize, beat: &Beat) {
+    pub(super) fn note_any_beat(&mut self, from: usize, beat: &Beat) {
         self.digests.insert((from, beat.configuration));
         for claim in beat.claims.iter().filter(|claim| claim.state.runs()) {
             let held = self.held.entry((from, claim.group)).or_insert_with(|| claim.clone());
@@ -54,19 +54,19 @@ impl Words {
 
     /// Records a replayed message. If the node has not seen it before, it replaces the current claims with outdated
     /// ones.
-    pub(super) fn heard_of_before(&mut self, from: usize, number: (Generation, Sequence)) {
+    pub(super) fn note_replayed(&mut self, from: usize, number: (Generation, Sequence)) {
         if self.numbers.get(&from) < Some(&number) {
             self.doubt(from);
         }
     }
 
     /// Returns the node's own last claim.
-    pub(super) fn says(&self, group: GroupId) -> Option<&Claim> {
+    pub(super) fn own_claim(&self, group: GroupId) -> Option<&Claim> {
         self.said.get(&group)
     }
 
     /// Returns the last claim received from a peer.
-    pub(super) fn last_said(&self, from: usize, group: GroupId) -> Option<&Claim> {
+    pub(super) fn peer_claim(&self, from: usize, group: GroupId) -> Option<&Claim> {
         self.heard.get(&(from, group))
     }
 
@@ -102,12 +102,12 @@ impl Words {
     }
 }
 
-impl World {
+impl SimWorld {
     /// Checks the claims of a heartbeat that a node sends.
-    pub(crate) fn judge_words(&mut self, index: usize, message: &Message) {
-        self.judge_beat(index, message);
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return };
-        if self.nodes[index].old {
+    pub(crate) fn check_claims(&mut self, index: usize, message: &Message) {
+        self.check_beat(index, message);
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
+        if self.nodes[index].legacy {
             return;
         }
         let core = self.nodes[index].core.as_ref();
@@ -118,9 +118,9 @@ impl World {
             let Some(group) = self.plan.groups().iter().position(|g| g.id == claim.group) else { continue };
             let before = self.oracle.words[index].said.insert(claim.group, claim.clone());
             if before.as_ref().map(|b| b.state) != Some(claim.state) {
-                self.judge_change(index, group, before.as_ref(), claim);
+                self.check_change(index, group, before.as_ref(), claim);
             }
-            self.judge_work(index, group, claim);
+            self.check_work(index, group, claim);
         }
     }
 
@@ -130,7 +130,7 @@ impl World {
         before.is_some_and(|before| before.state == ClaimState::Stopping && leftovers.contains_key(&before.group))
     }
 
-    fn judge_change(&mut self, index: usize, group: usize, before: Option<&Claim>, claim: &Claim) {
+    fn check_change(&mut self, index: usize, group: usize, before: Option<&Claim>, claim: &Claim) {
         let resource = &self.nodes[index].resources[group];
         let (name, key) = (&self.nodes[index].name, claim.group);
         let heard = self.oracle.words[index].heard.iter().filter(|((_, id), _)| *id == key);
@@ -141,10 +141,10 @@ impl World {
             }
             // The node must believe an agent that reports a false success, and detects a dead service only later (L11).
             ClaimState::Running
-                if resource.found != Condition::Running
+                if resource.found != GroupCondition::Running
                     && !resource.lied
                     && resource.down.is_none()
-                    && !self.is_in_peace(index) =>
+                    && !self.is_in_maintenance(index) =>
             {
                 Some((Invariant::L2, format!("{name} claims that {key} runs, but it does not")))
             }
@@ -159,12 +159,12 @@ impl World {
             _ => None,
         };
         if let Some((rule, what)) = broken {
-            self.oracle.break_rule(rule, self.now, what);
+            self.oracle.violate(rule, self.now, what);
         }
     }
 
     /// Checks that a job exists for a group that is claimed as starting or stopping.
-    fn judge_work(&mut self, index: usize, group: usize, claim: &Claim) {
+    fn check_work(&mut self, index: usize, group: usize, claim: &Claim) {
         let node = &self.nodes[index];
         let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
         // A group left by the previous daemon waits for the peers' responses until its addresses expire.
@@ -172,7 +172,7 @@ impl World {
             let until = self.oracle.watches[index].leftovers.get(&claim.group);
             until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
         };
-        let excused = asks || self.is_in_peace(index);
+        let excused = asks || self.is_in_maintenance(index);
         let words = &mut self.oracle.words[index];
         if !under_way || excused || !node.hands_up || node.resources[group].job.is_some() {
             words.workless.remove(&claim.group);
@@ -182,36 +182,36 @@ impl World {
         if self.now - since > WORKLESS_NS {
             let ms = (self.now - since) / MS;
             let what = format!("{} is {:?} {} for {ms} ms, and no job does it", node.name, claim.state, claim.group);
-            self.oracle.break_rule(Invariant::L2, self.now, what);
+            self.oracle.violate(Invariant::L2, self.now, what);
         }
     }
 
     /// Checks an event that a node reports.
-    pub(crate) fn judge_event(&mut self, index: usize, event: &Event) {
-        self.note_taking(index, event);
+    pub(crate) fn check_event(&mut self, index: usize, event: &Event) {
+        self.note_takeover(index, event);
         if let Event::Group { group, change: GroupChange::Acquiring, .. } = event {
-            self.judge_pulse(index, *group);
+            self.check_host_probe(index, *group);
         }
-        self.note_gift(event);
+        self.note_handover(event);
         self.note_cut_off(event);
         match event {
             // The invariants do not apply to a legacy peer.
-            _ if self.nodes[index].old => {}
+            _ if self.nodes[index].legacy => {}
             Event::Stalled { .. } => {
                 let own = self.nodes[index].own_time(self.now);
                 self.oracle.words[index].woke_own = Some(own);
             }
-            Event::PeerDead { node, .. } => self.judge_death(index, node),
-            Event::PeerRestarted { node, .. } => self.note_life(node, index),
-            Event::LinkDead { node, link } => self.judge_link(index, node, link),
-            Event::Group { group, change: GroupChange::Retried, .. } => self.judge_retry(index, *group),
-            event => self.judge_release(index, event),
+            Event::PeerDead { node, .. } => self.check_death(index, node),
+            Event::PeerRestarted { node, .. } => self.note_incarnation(node, index),
+            Event::LinkDead { node, link } => self.check_link(index, node, link),
+            Event::Group { group, change: GroupChange::Retried, .. } => self.check_retry(index, *group),
+            event => self.check_release(index, event),
         }
     }
 
     /// Checks S5: a peer is declared dead only after deadtime, or the shorter time of early.rs. That time is the node's
     /// own running time since the last message and since the last long stall.
-    fn judge_death(&mut self, index: usize, peer: &NodeName) {
+    fn check_death(&mut self, index: usize, peer: &NodeName) {
         let Some(other) = self.nodes.iter().position(|n| n.name == *peer) else { return };
         self.note_death(other, index);
         let held = self.oracle.words[index].held_by(other);
@@ -233,15 +233,15 @@ impl World {
                 "{} declares {peer} dead after {ms} ms of its own running time, but {least} ms are required",
                 node.name
             );
-            self.oracle.break_rule(Invariant::S5, self.now, what);
+            self.oracle.violate(Invariant::S5, self.now, what);
         }
         if let Some(since) = since {
-            self.judge_early(index, other, own.saturating_sub(since));
+            self.check_early(index, other, own.saturating_sub(since));
         }
     }
 
     /// Checks the cause for which a node stops a group.
-    fn judge_release(&mut self, index: usize, event: &Event) {
+    fn check_release(&mut self, index: usize, event: &Event) {
         let Event::Group { group, change, cause, .. } = event else { return };
         let releasing = &mut self.oracle.watches[index].releasing;
         if *change != GroupChange::Releasing {
@@ -252,29 +252,30 @@ impl World {
         }
         // A stop that resumes after a restart of the hands process is not a new decision.
         let again = !releasing.insert(*group);
-        if again || self.oracle.words[index].says(*group).is_some_and(|claim| claim.state == ClaimState::Stopping) {
+        if again || self.oracle.words[index].own_claim(*group).is_some_and(|claim| claim.state == ClaimState::Stopping)
+        {
             return;
         }
         let Some(GroupCause::Stop { cause, to }) = cause else { return };
         let to = self.nodes.iter().position(|node| Some(&node.name) == to.as_ref());
         match (cause, to) {
             (StopCause::Failback, _) => {
-                self.homecomings += 1;
-                return self.judge_failback(index, *group);
+                self.failbacks += 1;
+                return self.check_failback(index, *group);
             }
-            (StopCause::SplitBrain, _) => return self.judge_conflict(index, *group),
-            (StopCause::NoQuorum, _) => self.judge_lease(index),
-            (StopCause::FewerPings, Some(other)) => self.judge_reach(index, *group, other),
-            (StopCause::NotLeader, _) => self.judge_led_release(index, *group, to),
+            (StopCause::SplitBrain, _) => return self.check_conflict(index, *group),
+            (StopCause::NoQuorum, _) => self.check_lease(index),
+            (StopCause::FewerPings, Some(other)) => self.check_reach(index, *group, other),
+            (StopCause::NotLeader, _) => self.check_led_release(index, *group, to),
             _ => {}
         }
-        self.judge_cut_off(index, *group, *cause, to);
-        self.judge_gift(index, *group, *cause, to);
+        self.check_cut_off(index, *group, *cause, to);
+        self.check_handover(index, *group, *cause, to);
     }
 
     /// Checks S10: a group fails back only if that is configured, and only to a home node that has been up for
     /// deadtime.
-    fn judge_failback(&mut self, index: usize, id: GroupId) {
+    fn check_failback(&mut self, index: usize, id: GroupId) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
         let Some(home) = self.plan.groups()[group].home().cloned() else { return };
         let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
@@ -291,17 +292,17 @@ impl World {
             "although auto_failback is off".to_owned()
         } else if self.is_placed_by_hand(index, group, home) {
             "although an operator has sent it there".to_owned()
-        } else if there < needed && !self.nodes[home].old {
+        } else if there < needed && !self.nodes[home].legacy {
             format!("{} ms after it was booted", there / MS)
         } else {
             return;
         };
         let what = format!("{} fails {id} back to {} {why}", self.nodes[index].name, self.nodes[home].name);
-        self.oracle.break_rule(Invariant::S10, self.now, what);
+        self.oracle.violate(Invariant::S10, self.now, what);
     }
 
     /// Checks S3: the winner of a split brain has the higher epoch, or the same epoch and the better rank.
-    fn judge_conflict(&mut self, index: usize, id: GroupId) {
+    fn check_conflict(&mut self, index: usize, id: GroupId) {
         let words = &self.oracle.words[index];
         let Some(ours) = words.said.get(&id).map(|claim| claim.epoch) else { return };
         let files = &self.nodes[index].settings;
@@ -328,7 +329,7 @@ impl World {
         };
         if !(0..self.nodes.len()).any(|other| other != index && better(other)) {
             let what = format!("{} gives {id} up although no other holder has precedence", self.nodes[index].name);
-            self.oracle.break_rule(Invariant::S3, self.now, what);
+            self.oracle.violate(Invariant::S3, self.now, what);
         }
     }
 }

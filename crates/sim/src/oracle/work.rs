@@ -4,22 +4,24 @@
 use super::Invariant;
 use crate::clock::SECOND;
 use crate::run::nanos;
-use crate::world::World;
-use systole_core::{Ask, Beat, ClaimState, Condition, Fitness, GroupId, Input, Job, JobKind, Outcome};
+use crate::world::SimWorld;
+use systole_core::{
+    Beat, ClaimState, ClusterRequest, Fitness, GroupCondition, GroupId, Input, Job, JobKind, JobOutcome,
+};
 
 /// A failed stop is visible within this time.
 const SHOWN_NS: u64 = SECOND;
 /// The shortest retry delay while a peer runs the group or could, with a margin for fast clocks.
 const PAUSE_NS: u64 = 10 * SECOND / 100 * 97;
 
-impl World {
+impl SimWorld {
     /// Checks a job that a core issues.
-    pub(crate) fn judge_job(&mut self, index: usize, job: &Job) {
+    pub(crate) fn check_job(&mut self, index: usize, job: &Job) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == job.group) else { return };
-        if self.nodes[index].old {
+        if self.nodes[index].legacy {
             return;
         }
-        let hasty = self.is_hasty(index, group);
+        let hasty = self.is_retry_too_soon(index, group);
         let resource = &self.nodes[index].resources[group];
         // The real daemon would restore a manually removed address within a second.
         let (name, holds) = (&self.nodes[index].name, resource.holds || resource.taken_away || resource.withheld);
@@ -59,26 +61,26 @@ impl World {
             watch.jobs.retain(|_, of| *of != group);
             watch.jobs.insert(job.id, group);
         }
-        self.judge_warm_start(index, group, job);
+        self.check_warm_start(index, group, job);
         if let Some((rule, what)) = broken {
-            self.oracle.break_rule(rule, self.now, what);
+            self.oracle.violate(rule, self.now, what);
         }
     }
 
     /// Checks the decision to retry a failed group. Messages between the decision and the start do not count.
-    pub(super) fn judge_retry(&mut self, index: usize, id: GroupId) {
+    pub(super) fn check_retry(&mut self, index: usize, id: GroupId) {
         let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
-        if self.is_hasty(index, group) {
+        if self.is_retry_too_soon(index, group) {
             let what = format!(
                 "{} allows a retry of the failed group {id} although a peer can run it",
                 self.nodes[index].name
             );
-            self.oracle.break_rule(Invariant::S8, self.now, what);
+            self.oracle.violate(Invariant::S8, self.now, what);
         }
         self.oracle.watches[index].failed.remove(&group);
     }
 
-    fn is_hasty(&mut self, index: usize, group: usize) -> bool {
+    fn is_retry_too_soon(&mut self, index: usize, group: usize) -> bool {
         let failed_at = self.oracle.watches[index].failed.get(&group).copied();
         failed_at.is_some_and(|at| self.now - at < PAUSE_NS && self.is_another_better(index, group, at))
     }
@@ -95,7 +97,7 @@ impl World {
             let lately = node.booted_at.max(self.now.saturating_sub(nanos(node.settings.timing.deadtime())));
             let dead = self.oracle.watches[index].deaths.get(&other).copied();
             let heard = self.oracle.last_heard(index, other).is_some_and(|at| at >= lately && Some(at) > dead);
-            let present = heard && self.oracle.goes_by(index, other);
+            let present = heard && self.oracle.trusts_incarnation(index, other);
             // The node goes by the peer's last heartbeat, even if that is outdated.
             let newest = self.oracle.latest[index][other].beat.iter().flat_map(|beat| &beat.claims);
             let said_unfit = newest.filter(|claim| claim.group == id).any(|claim| claim.fitness != Fitness::Fit);
@@ -103,7 +105,7 @@ impl World {
             let was_unfit = self.oracle.watches[index].barred.get(&(other, id)) >= Some(&since);
             let could = !hesitates && !was_unfit && self.could_take(index, other, id) == Some(true);
             // A group that is stuck after a failed stop serves no clients.
-            let stuck = self.oracle.words[other].says(id).is_some_and(|claim| claim.state == ClaimState::Blocked);
+            let stuck = self.oracle.words[other].own_claim(id).is_some_and(|claim| claim.state == ClaimState::Blocked);
             let able = present && !said_unfit && (node.resources[group].holds && !stuck || could);
             let whole = node.pulled.iter().all(|causes| *causes == 0);
             // A flapping link may have been down in the meantime.
@@ -119,7 +121,7 @@ impl World {
     pub(crate) fn note_work(&mut self, index: usize, input: &Input) {
         let now = self.now;
         self.note_lead(index, input);
-        if let Input::ResourceFailed { group, .. } | Input::JobDone { group, outcome: Outcome::Failed { .. }, .. } =
+        if let Input::ResourceFailed { group, .. } | Input::JobDone { group, outcome: JobOutcome::Failed { .. }, .. } =
             input
             && let Some(group) = self.plan.groups().iter().position(|g| g.id == *group)
         {
@@ -135,7 +137,7 @@ impl World {
             Input::HandsUp { found } => {
                 watch.failed.clear();
                 watch.jobs.clear();
-                for (id, _) in found.iter().filter(|(_, c)| *c == Condition::Stopped) {
+                for (id, _) in found.iter().filter(|(_, c)| *c == GroupCondition::Stopped) {
                     let group = self.plan.groups().iter().position(|g| g.id == *id);
                     group.map(|group| watch.stuck.remove(&group));
                 }
@@ -144,18 +146,18 @@ impl World {
                 let Some(group) = watch.jobs.remove(id) else { return };
                 let aside = watch.warm_jobs.remove(id);
                 match outcome {
-                    Outcome::Failed { .. } => drop(watch.failed.insert(group, now)),
-                    Outcome::Stuck { .. } if aside => {
+                    JobOutcome::Failed { .. } => drop(watch.failed.insert(group, now)),
+                    JobOutcome::Stuck { .. } if aside => {
                         watch.failed.insert(group, now);
                         watch.failures.insert(group, now);
                         watch.warm_stuck.insert(group);
                     }
-                    Outcome::Stuck { .. } => drop(watch.stuck.insert(group, now)),
-                    Outcome::Found(Condition::Stopped) => drop(watch.stuck.remove(&group)),
+                    JobOutcome::Stuck { .. } => drop(watch.stuck.insert(group, now)),
+                    JobOutcome::Found(GroupCondition::Stopped) => drop(watch.stuck.remove(&group)),
                     _ => {}
                 }
             }
-            Input::Asked { ask: Ask::Cleanup { .. }, .. } => watch.failed.clear(),
+            Input::Requested { ask: ClusterRequest::Cleanup { .. }, .. } => watch.failed.clear(),
             _ => {}
         }
     }
@@ -166,7 +168,7 @@ impl World {
     }
 
     /// Checks S9: a node reports a failed stop in its heartbeats.
-    pub(super) fn judge_stuck(&mut self, index: usize, beat: &Beat) {
+    pub(super) fn check_stuck(&mut self, index: usize, beat: &Beat) {
         let own = self.plan.groups().iter().enumerate();
         let shown = |group: usize, id| {
             let claim = beat.claims.iter().find(|claim| claim.group == id);
@@ -176,7 +178,7 @@ impl World {
         };
         if let Some((_, settings)) = own.rev().find(|(group, g)| !shown(*group, g.id)) {
             let what = format!("{} does not report that it failed to stop {}", self.nodes[index].name, settings.id);
-            self.oracle.break_rule(Invariant::S9, self.now, what);
+            self.oracle.violate(Invariant::S9, self.now, what);
         }
     }
 }

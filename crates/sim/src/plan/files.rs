@@ -1,77 +1,79 @@
 //! Builds the description of a cluster from configuration text, with the real parser.
 
-use super::Plan;
-use crate::network::Medium;
+use super::ClusterPlan;
+use crate::network::SimLinkKind;
 use std::fmt;
-use systole_config::{Configuration, Diagnostic, Reading, Severity, SourceFile, Sources, Surroundings, read};
-use systole_core::level::{Evidence, ceiling};
-use systole_core::{LinkName, Settings};
+use systole_config::{ConfigSources, Configuration, Diagnostic, HostFacts, ParseResult, Severity, SourceFile, read};
+use systole_core::level::{SafeguardEvidence, ceiling};
+use systole_core::{ClusterSettings, LinkName};
 
 /// A placeholder: the parser requires authkeys, but the simulated links have their own key.
 const AUTHKEYS: &str = "auth 1\n1 sha1 a-key-that-protects-nothing\n";
 
 /// An invalid configuration, with all its diagnostics.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct InvalidPlanFiles {
     /// The parser's errors and warnings.
     pub diagnostics: Vec<Diagnostic>,
 }
 
-impl Plan {
+impl ClusterPlan {
     /// Parses ha.cf and haresources without any knowledge of the hosts. No interface, device or user is checked, and
     /// services are resolved as without systemd.
     ///
     /// # Errors
     /// The configuration has errors.
-    pub fn from_files(ha_cf: &str, haresources: &str) -> Result<Plan, Refused> {
-        let sources = Sources {
+    pub fn from_files(ha_cf: &str, haresources: &str) -> Result<ClusterPlan, InvalidPlanFiles> {
+        let sources = ConfigSources {
             ha_cf: Ok(source("ha.cf", ha_cf, 0o644)),
             haresources: Ok(source("haresources", haresources, 0o644)),
             authkeys: Ok(source("authkeys", AUTHKEYS, 0o600)),
         };
-        Plan::from_sources(&sources, &Surroundings::default())
+        ClusterPlan::from_sources(&sources, &HostFacts::default())
     }
 
     /// Parses the three configuration files with the given facts about this host, which need not be one of the nodes.
     ///
     /// # Errors
     /// The configuration has errors.
-    pub fn from_sources(sources: &Sources, around: &Surroundings) -> Result<Plan, Refused> {
+    pub fn from_sources(sources: &ConfigSources, around: &HostFacts) -> Result<ClusterPlan, InvalidPlanFiles> {
         let mut reading = read(sources, around);
         if let Some(name) = first_node(&reading) {
-            reading = read(sources, &Surroundings { uname: name, nodeinfo: None, ..around.clone() });
+            reading = read(sources, &HostFacts { uname: name, nodeinfo: None, ..around.clone() });
         }
-        let Reading { diagnostics, configuration, .. } = reading;
-        let configuration = configuration.ok_or(Refused { diagnostics })?;
-        Ok(Plan::of(&configuration))
+        let ParseResult { diagnostics, configuration, .. } = reading;
+        let configuration = configuration.ok_or(InvalidPlanFiles { diagnostics })?;
+        Ok(ClusterPlan::of(&configuration))
     }
 
     /// Describes a cluster in which all nodes have this configuration.
     ///
     /// All ha.cf lines for one interface form one link, because they share its cable.
-    pub fn of(configuration: &Configuration) -> Plan {
-        let mut links: Vec<(LinkName, Medium)> = Vec::new();
-        for medium in &configuration.media {
+    pub fn of(configuration: &Configuration) -> ClusterPlan {
+        let mut links: Vec<(LinkName, SimLinkKind)> = Vec::new();
+        for medium in &configuration.links {
             let kind = match medium {
-                systole_config::Medium::Serial { baud, .. } => Medium::Serial { baud: (*baud).into() },
-                _ => Medium::Lan,
+                systole_config::LinkConfig::Serial { baud, .. } => SimLinkKind::Serial { baud: (*baud).into() },
+                _ => SimLinkKind::Lan,
             };
             let name = medium.link();
             if !links.iter().any(|(known, _)| *known == name) {
                 links.push((name, kind));
             }
         }
-        let mut core =
-            Settings { links: links.iter().map(|(name, _)| name.clone()).collect(), ..configuration.core.clone() };
+        let mut core = ClusterSettings {
+            links: links.iter().map(|(name, _)| name.clone()).collect(),
+            ..configuration.core.clone()
+        };
         for (settings, group) in core.groups.iter_mut().zip(&configuration.groups) {
             settings.interfaces = configuration.interfaces_of(settings, group);
         }
-        let settings = core.nodes.iter().map(|me| Settings { me: me.clone(), ..core.clone() });
-        Plan {
+        let settings = core.nodes.iter().map(|me| ClusterSettings { me: me.clone(), ..core.clone() });
+        ClusterPlan {
             settings: settings.collect(),
             links,
             expire: configuration.expire,
-            refuses: configuration.hears_refusals(),
+            refuses: configuration.is_unicast_only(),
             null_modem: true,
             direct: false,
             bound: false,
@@ -80,8 +82,8 @@ impl Plan {
             icmp_limit: None,
             arp_suppression: false,
             start_ms: None,
-            dark_boards: false,
-            ceiling: ceiling(&configuration.safeguards(), &Evidence::default()),
+            fences_share_power: false,
+            ceiling: ceiling(&configuration.safeguards(), &SafeguardEvidence::default()),
             clock_errors: vec![0; core.nodes.len()],
             worst_gap_ms: None,
         }
@@ -89,7 +91,7 @@ impl Plan {
 }
 
 /// Returns the node that the parser points at if this host is not among the nodes.
-fn first_node(reading: &Reading) -> Option<String> {
+fn first_node(reading: &ParseResult) -> Option<String> {
     let missing = reading.diagnostics.iter().find(|d| d.code == "own-node-missing")?;
     let place = missing.place.as_ref()?;
     place.text.get(place.marked.clone()).map(str::to_owned)
@@ -100,7 +102,7 @@ fn source(name: &str, text: &str, mode: u32) -> SourceFile {
 }
 
 /// Prints one error on each line, with its location and advice.
-impl fmt::Display for Refused {
+impl fmt::Display for InvalidPlanFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let errors = self.diagnostics.iter().filter(|d| d.severity == Severity::Error);
         for (number, error) in errors.enumerate() {
@@ -120,7 +122,7 @@ impl fmt::Display for Refused {
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for InvalidPlanFiles {}
 
 #[cfg(test)]
 mod tests;

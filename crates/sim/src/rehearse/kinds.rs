@@ -1,8 +1,8 @@
 //! Simulates one representative for all groups with the same nodes, interfaces and options. A thousand simulated groups
 //! would take minutes for each fault.
 
-use super::{NeverServed, Stage, Stands};
-use crate::plan::Plan;
+use super::{GroupLocation, NeverServed, RehearsalCluster};
+use crate::plan::ClusterPlan;
 use std::collections::BTreeMap;
 use systole_core::GroupSettings;
 
@@ -11,33 +11,33 @@ const FEW: usize = 10;
 
 /// Maps each configured group to the simulated group that represents it.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Cast {
+pub(super) struct GroupRepresentatives {
     keys: Vec<String>,
     /// The display name for each key.
     labels: BTreeMap<String, String>,
-    speaker: Vec<usize>,
+    representative: Vec<usize>,
 }
 
-impl Cast {
+impl GroupRepresentatives {
     /// Lets every group represent itself.
-    pub(super) fn whole(plan: &Plan) -> Cast {
+    pub(super) fn whole(plan: &ClusterPlan) -> GroupRepresentatives {
         let keys: Vec<String> = plan.groups().iter().map(|group| group.key.clone()).collect();
         let labels = plan.groups().iter().map(|group| (group.key.clone(), group.label().to_owned())).collect();
-        Cast { speaker: (0..keys.len()).collect(), keys, labels }
+        GroupRepresentatives { representative: (0..keys.len()).collect(), keys, labels }
     }
 }
 
-impl Stage {
-    /// Starts the cluster like [`Stage::set`]. If there are many groups, only one of each kind and those named in
+impl RehearsalCluster {
+    /// Starts the cluster like [`RehearsalCluster::start`]. If there are many groups, only one of each kind and those named in
     /// `words` are simulated.
     ///
     /// # Errors
-    /// As [`Stage::set`].
-    pub fn of_kinds(plan: Plan, words: &str) -> Result<Stage, NeverServed> {
+    /// As [`RehearsalCluster::start`].
+    pub fn with_representatives(plan: ClusterPlan, words: &str) -> Result<RehearsalCluster, NeverServed> {
         if plan.groups().len() <= FEW {
-            return Stage::set(plan);
+            return RehearsalCluster::start(plan);
         }
-        let mut cast = Cast::whole(&plan);
+        let mut cast = GroupRepresentatives::whole(&plan);
         // Ignore a word such as `eth0`, which matches many groups.
         let of_word = |word: &str| plan.groups().iter().filter(|group| group.key.contains(word)).collect::<Vec<_>>();
         let asked: Vec<&GroupSettings> =
@@ -50,32 +50,39 @@ impl Stage {
                 "{named:?} {:?} {:?} {:?}",
                 group.nodes,
                 group.interfaces,
-                (group.probe, group.retries, group.once, group.warm, group.follows, group.copy.map(|copy| copy.risk))
+                (
+                    group.probe,
+                    group.retries,
+                    group.has_data,
+                    group.warm,
+                    group.follows,
+                    group.replica.map(|copy| copy.risk)
+                )
             );
-            cast.speaker[place] = *kinds.entry(kind).or_insert_with(|| {
+            cast.representative[place] = *kinds.entry(kind).or_insert_with(|| {
                 shown.push(group.id);
                 shown.len() - 1
             });
         }
         let mut small = plan.clone();
         small.settings.iter_mut().for_each(|settings| settings.groups.retain(|group| shown.contains(&group.id)));
-        Ok(Stage { cast, ..Stage::set(small)? })
+        Ok(RehearsalCluster { cast, ..RehearsalCluster::start(small)? })
     }
 
     /// Returns the keys of the groups that a simulated group represents, including its own.
     pub fn keys_of(&self, group: usize) -> impl Iterator<Item = &str> {
-        let all = self.cast.keys.iter().zip(&self.cast.speaker);
+        let all = self.cast.keys.iter().zip(&self.cast.representative);
         all.filter(move |(_, speaker)| **speaker == group).map(|(key, _)| key.as_str())
     }
 
     /// Returns the key of each configured group with the index of its representative, in configuration order.
-    pub fn cast(&self) -> impl Iterator<Item = (&str, usize)> {
-        self.cast.keys.iter().map(String::as_str).zip(self.cast.speaker.iter().copied())
+    pub fn representatives(&self) -> impl Iterator<Item = (&str, usize)> {
+        self.cast.keys.iter().map(String::as_str).zip(self.cast.representative.iter().copied())
     }
 
     /// Where a configured group runs while nothing is wrong; `None` for an unknown group.
-    pub fn owner_of(&self, key: &str) -> Option<Stands> {
-        self.cast().find(|(known, _)| *known == key).map(|(_, group)| self.owner(group))
+    pub fn owner_of(&self, key: &str) -> Option<GroupLocation> {
+        self.representatives().find(|(known, _)| *known == key).map(|(_, group)| self.owner(group))
     }
 
     /// Returns the display name of a configured group.

@@ -1,12 +1,12 @@
 //! Derives the protection level from the simulated single faults, and finds a change that raises it. `check` and
 //! `status` use the rule in systole-core instead.
 
-use super::catalogue::{Incident, Kind};
+use super::catalogue::{IncidentKind, RehearsedIncident};
 use super::telling::span;
-use super::trial::{self, Row, Stands};
-use super::{NeverServed, Stage, TWO_MASTERS_MS, spread};
-use crate::network::Medium;
-use crate::plan::Plan;
+use super::trial::{self, GroupLocation, IncidentResult};
+use super::{NeverServed, RehearsalCluster, SPLIT_BRAIN_MS, parallel_map};
+use crate::network::SimLinkKind;
+use crate::plan::ClusterPlan;
 use std::sync::atomic::{AtomicBool, Ordering};
 use systole_config::level as text;
 use systole_core::LinkName;
@@ -14,7 +14,7 @@ use systole_core::level::spare_link;
 
 /// How well a cluster is protected against split brain and data loss.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Level {
+pub struct RehearsedLevel {
     /// 0 to 4.
     pub number: u8,
     /// The cluster has two nodes and no witness, and its level is below 3.
@@ -29,7 +29,7 @@ pub struct Level {
 
 /// A configuration change that raises the level, and the resulting level.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proposal {
+pub struct LevelProposal {
     /// The ha.cf line for an additional link.
     pub line: Option<String>,
     /// Address expiry must be switched on.
@@ -38,84 +38,91 @@ pub struct Proposal {
     pub level: u8,
 }
 
-impl Level {
+impl RehearsedLevel {
     /// Derives the level from the results of single incidents.
-    pub fn of(plan: &Plan, rows: &[Row]) -> Level {
-        let worst = |kinds: &[Kind]| {
-            let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.two_masters());
+    pub fn of(plan: &ClusterPlan, rows: &[IncidentResult]) -> RehearsedLevel {
+        let worst = |kinds: &[IncidentKind]| {
+            let guilty = rows.iter().filter(|row| kinds.contains(&row.incident.kind) && row.has_split_brain());
             guilty.max_by_key(|row| row.doubled_ms())
         };
-        let classes: [(u8, &[Kind]); 4] =
-            [(0, &[Kind::Path]), (0, &[Kind::Unwatched]), (1, &[Kind::Other, Kind::Planned]), (2, &[Kind::Split])];
+        let classes: [(u8, &[IncidentKind]); 4] = [
+            (0, &[IncidentKind::Path]),
+            (0, &[IncidentKind::LinkWithoutDaemon]),
+            (1, &[IncidentKind::Other, IncidentKind::Planned]),
+            (2, &[IncidentKind::Split]),
+        ];
         let guilty = classes.into_iter().find_map(|(number, kinds)| Some((number, worst(kinds)?)));
         let (number, because) = match (guilty, lost_writes(plan, rows)) {
-            (Some((number, row)), _) => (number, blame(plan, row)),
+            (Some((number, row)), _) => (number, describe_split_brain(plan, row)),
             (None, Some(lost)) if plan.ceiling.level() >= 3 => (3, lost),
             (None, _) => (plan.ceiling.level(), text::because(&plan.ceiling)),
         };
         let lacks_witness = plan.count() == 2 && plan.third().is_none() && number < 3;
         let fault = guilty.map(|(_, row)| row.incident.name.clone());
-        Level { number, means: text::means(number), lacks_witness, fault, because }
+        RehearsedLevel { number, means: text::means(number), lacks_witness, fault, because }
     }
 }
 
 /// Names the first fault after which a committed write was missing.
-fn lost_writes(plan: &Plan, rows: &[Row]) -> Option<String> {
-    let lost = |row: &Row| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
+fn lost_writes(plan: &ClusterPlan, rows: &[IncidentResult]) -> Option<String> {
+    let lost = |row: &IncidentResult| row.runs.iter().find_map(|run| run.iter().position(|course| course.lost));
     let (row, group) = rows.iter().find_map(|row| Some((row, lost(row)?)))?;
     Some(format!("when {}, {} loses committed writes", row.incident.what, plan.groups()[group].label()))
 }
 
 /// Link faults are simulated first: if one of them causes a split brain, the level is 0 whatever the others do.
-fn is_of_a_path(incident: &Incident) -> bool {
-    matches!(incident.kind, Kind::Path | Kind::Unwatched)
+fn is_link_fault(incident: &RehearsedIncident) -> bool {
+    matches!(incident.kind, IncidentKind::Path | IncidentKind::LinkWithoutDaemon)
 }
 
-fn blame(plan: &Plan, row: &Row) -> String {
+fn describe_split_brain(plan: &ClusterPlan, row: &IncidentResult) -> String {
     let longest = |group: &usize| row.of_group(*group).map(|course| course.doubled_ms).max();
     let group = (0..plan.groups().len()).max_by_key(longest).unwrap_or(0);
     let label = plan.groups().get(group).map_or("", |group| group.label());
     let who = if plan.count() == 2 { "both nodes" } else { "several nodes" };
-    let held = row.of_group(group).any(|course| matches!(course.lasting, Stands::Doubled(_)));
+    let held = row.of_group(group).any(|course| matches!(course.lasting, GroupLocation::Doubled(_)));
     let long = if held { "until the fault is fixed".to_owned() } else { format!("for {}", span(row.doubled_ms())) };
     format!("when {}, {label} is active on {who} {long}", row.incident.what)
 }
 
-impl Stage {
+impl RehearsalCluster {
     /// Returns the level with its reason. Skips the other faults if a link fault causes a split brain.
-    pub fn level(&self, jobs: usize) -> Level {
-        let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
+    pub fn level(&self, jobs: usize) -> RehearsedLevel {
+        let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
+            self.catalogue().into_iter().partition(is_link_fault);
         let mut rows = self.singles(paths, jobs, |_, _| {});
-        if Level::of(self.plan(), &rows).number > 0 {
+        if RehearsedLevel::of(self.plan(), &rows).number > 0 {
             rows.extend(self.singles(others, jobs, |_, _| {}));
         }
-        Level::of(self.plan(), &rows)
+        RehearsedLevel::of(self.plan(), &rows)
     }
 
     /// Returns only the number of the level. Stops at the first split brain, and does not check for lost writes.
     pub fn level_number(&self, jobs: usize) -> u8 {
-        let (paths, others): (Vec<Incident>, Vec<Incident>) = self.catalogue().into_iter().partition(is_of_a_path);
-        let (splits, others): (Vec<Incident>, Vec<Incident>) = others.into_iter().partition(|i| i.kind == Kind::Split);
-        if self.any_doubles(&paths, jobs) {
+        let (paths, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
+            self.catalogue().into_iter().partition(is_link_fault);
+        let (splits, others): (Vec<RehearsedIncident>, Vec<RehearsedIncident>) =
+            others.into_iter().partition(|i| i.kind == IncidentKind::Split);
+        if self.any_split_brain(&paths, jobs) {
             0
-        } else if self.any_doubles(&others, jobs) {
+        } else if self.any_split_brain(&others, jobs) {
             1
-        } else if self.any_doubles(&splits, jobs) {
+        } else if self.any_split_brain(&splits, jobs) {
             2
         } else {
             self.plan().ceiling.level()
         }
     }
 
-    fn any_doubles(&self, incidents: &[Incident], jobs: usize) -> bool {
+    fn any_split_brain(&self, incidents: &[RehearsedIncident], jobs: usize) -> bool {
         let found = AtomicBool::new(false);
         let doubles = |n: usize| {
-            let doubled = |die| self.play(&incidents[n], die).iter().any(|course| course.doubled_ms > TWO_MASTERS_MS);
-            if (1..=trial::DICE).any(|die| !found.load(Ordering::Relaxed) && doubled(die)) {
+            let doubled = |die| self.play(&incidents[n], die).iter().any(|course| course.doubled_ms > SPLIT_BRAIN_MS);
+            if (1..=trial::RUNS_PER_INCIDENT).any(|die| !found.load(Ordering::Relaxed) && doubled(die)) {
                 found.store(true, Ordering::Relaxed);
             }
         };
-        spread(incidents.len(), jobs, doubles, |_, _| {});
+        parallel_map(incidents.len(), jobs, doubles, |_, _| {});
         found.into_inner()
     }
 }
@@ -124,12 +131,12 @@ impl Stage {
 /// helps.
 ///
 /// # Errors
-/// As [`Stage::set`].
-pub fn proposal(plan: &Plan, level: &Level, jobs: usize) -> Result<Option<Proposal>, NeverServed> {
+/// As [`RehearsalCluster::start`].
+pub fn proposal(plan: &ClusterPlan, level: &RehearsedLevel, jobs: usize) -> Result<Option<LevelProposal>, NeverServed> {
     if level.number > 0 {
         return Ok(None);
     }
-    let (line, link) = another_medium(plan);
+    let (line, link) = second_network(plan);
     for (medium, expire) in [(false, true), (true, false), (true, true)] {
         if expire && plan.expire {
             continue;
@@ -140,9 +147,9 @@ pub fn proposal(plan: &Plan, level: &Level, jobs: usize) -> Result<Option<Propos
             better.settings.iter_mut().for_each(|settings| settings.links.push(link.0.clone()));
             better.links.push(link.clone());
         }
-        let found = Stage::set(better)?.level_number(jobs);
+        let found = RehearsalCluster::start(better)?.level_number(jobs);
         if found > level.number {
-            return Ok(Some(Proposal { line: medium.then_some(line), expire, level: found }));
+            return Ok(Some(LevelProposal { line: medium.then_some(line), expire, level: found }));
         }
     }
     Ok(None)
@@ -150,9 +157,9 @@ pub fn proposal(plan: &Plan, level: &Level, jobs: usize) -> Result<Option<Propos
 
 /// Returns the ha.cf line and the link for a second network. Unlike a serial link, that is available on rented servers
 /// too.
-pub(super) fn another_medium(plan: &Plan) -> (String, (LinkName, Medium)) {
+pub(super) fn second_network(plan: &ClusterPlan) -> (String, (LinkName, SimLinkKind)) {
     let link = spare_link(&plan.links.iter().map(|(link, _)| link.clone()).collect::<Vec<_>>());
-    (text::line(&link), (link, Medium::Lan))
+    (text::line(&link), (link, SimLinkKind::Lan))
 }
 
 #[cfg(test)]

@@ -1,15 +1,15 @@
 //! Simulates every pair of incidents: at the same time, and one after the other in both orders.
 
-use super::catalogue::Kind;
-use super::trial::{self, Course, Row};
-use super::{Stage, TWO_MASTERS_MS, spread};
+use super::catalogue::IncidentKind;
+use super::trial::{self, GroupOutcome, IncidentResult};
+use super::{RehearsalCluster, SPLIT_BRAIN_MS, parallel_map};
 use crate::clock::MS;
 use crate::run::nanos;
-use crate::script::Step;
+use crate::script::TimedAction;
 
 /// Two incidents, and their worst result in any order.
 #[derive(Debug, Clone)]
-pub struct Pair {
+pub struct FaultPair {
     /// The catalogue index of the incident that came first in the worst run.
     pub first: usize,
     /// The catalogue index of the other incident.
@@ -17,7 +17,7 @@ pub struct Pair {
     /// The milliseconds between the first fault and the second.
     pub gap_ms: u64,
     /// The worst outcome of any group.
-    pub course: Course,
+    pub course: GroupOutcome,
     /// The index of the group with the worst outcome.
     pub group: usize,
     /// One of the two incidents causes a split brain by itself.
@@ -26,54 +26,55 @@ pub struct Pair {
 
 /// Counts of pairs by result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Summary {
+pub struct PairSummary {
     /// The number of pairs simulated.
     pub pairs: usize,
     /// Pairs that cause a split brain in their worst order.
-    pub two_masters: usize,
+    pub split_brains: usize,
     /// Pairs that cause a split brain although neither fault does so alone.
     pub only_together: usize,
     /// Pairs without a split brain that leave a group down while both faults last.
-    pub dark: usize,
+    pub down: usize,
     /// Pairs that leave a group down although a node could have run it.
     pub needlessly: usize,
 }
 
-impl Summary {
+impl PairSummary {
     /// Counts the pairs by result.
-    pub fn of(pairs: &[Pair]) -> Summary {
-        let two: Vec<&Pair> = pairs.iter().filter(|pair| pair.two_masters()).collect();
-        Summary {
+    pub fn of(pairs: &[FaultPair]) -> PairSummary {
+        let two: Vec<&FaultPair> = pairs.iter().filter(|pair| pair.has_split_brain()).collect();
+        PairSummary {
             pairs: pairs.len(),
-            two_masters: two.len(),
+            split_brains: two.len(),
             only_together: two.iter().filter(|pair| !pair.expected).count(),
-            dark: pairs.iter().filter(|pair| !pair.two_masters() && pair.dark()).count(),
-            needlessly: pairs.iter().filter(|pair| !pair.two_masters() && pair.course.idle_machine).count(),
+            down: pairs.iter().filter(|pair| !pair.has_split_brain() && pair.is_down()).count(),
+            needlessly: pairs.iter().filter(|pair| !pair.has_split_brain() && pair.course.idle_machine).count(),
         }
     }
 }
 
-impl Pair {
+impl FaultPair {
     /// Did several nodes hold the group for longer than a handover takes?
-    pub fn two_masters(&self) -> bool {
-        self.course.doubled_ms > TWO_MASTERS_MS
+    pub fn has_split_brain(&self) -> bool {
+        self.course.doubled_ms > SPLIT_BRAIN_MS
     }
 
     /// Is the group down while both faults last?
-    pub fn dark(&self) -> bool {
-        self.course.lasting == trial::Stands::Nowhere
+    pub fn is_down(&self) -> bool {
+        self.course.lasting == trial::GroupLocation::Nowhere
     }
 }
 
-impl Stage {
+impl RehearsalCluster {
     /// Simulates every pair of these incidents, and returns the worst first. Skips incidents that already consist of
     /// two faults. `progress` receives the number done and the total.
-    pub fn pairs(&self, rows: &[Row], jobs: usize, progress: impl Fn(usize, usize)) -> Vec<Pair> {
-        let one: Vec<usize> = (0..rows.len()).filter(|n| rows[*n].incident.kind != Kind::Unwatched).collect();
+    pub fn pairs(&self, rows: &[IncidentResult], jobs: usize, progress: impl Fn(usize, usize)) -> Vec<FaultPair> {
+        let one: Vec<usize> =
+            (0..rows.len()).filter(|n| rows[*n].incident.kind != IncidentKind::LinkWithoutDaemon).collect();
         let all: Vec<(usize, usize)> =
             one.iter().enumerate().flat_map(|(n, a)| one[n + 1..].iter().map(|b| (*a, *b))).collect();
         let worst = |n: usize| all.get(n).and_then(|(a, b)| self.pair(rows, *a, *b));
-        let mut pairs: Vec<Pair> = spread(all.len(), jobs, worst, progress).into_iter().flatten().collect();
+        let mut pairs: Vec<FaultPair> = parallel_map(all.len(), jobs, worst, progress).into_iter().flatten().collect();
         pairs.sort_by_key(|pair| std::cmp::Reverse(pair.course.badness()));
         pairs
     }
@@ -86,18 +87,18 @@ impl Stage {
     }
 
     /// Simulates two incidents with each gap and in both orders, and returns the worst result.
-    fn pair(&self, rows: &[Row], a: usize, b: usize) -> Option<Pair> {
+    fn pair(&self, rows: &[IncidentResult], a: usize, b: usize) -> Option<FaultPair> {
         let [_, before, after] = self.gaps_ms();
         let orders = [(a, b, 0), (a, b, before), (b, a, before), (a, b, after), (b, a, after)];
-        let expected = rows[a].two_masters() || rows[b].two_masters();
+        let expected = rows[a].has_split_brain() || rows[b].has_split_brain();
         let runs = orders.into_iter().zip(1..).flat_map(|((first, second, gap_ms), die)| {
             let (one, other) = (&rows[first].incident, &rows[second].incident);
-            let later = other.acts.iter().map(|step| Step { at_ms: step.at_ms + gap_ms, act: step.act.clone() });
-            let acts: Vec<Step> = one.acts.iter().cloned().chain(later).collect();
+            let later = other.acts.iter().map(|step| TimedAction { at_ms: step.at_ms + gap_ms, act: step.act.clone() });
+            let acts: Vec<TimedAction> = one.acts.iter().cloned().chain(later).collect();
             let acts = trial::limit_loss(&acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_IN_PAIR);
             let ends = one.lasts_ms.max(other.lasts_ms.map(|ms| ms + gap_ms));
             let courses = trial::play(&self.world, &acts, ends, die);
-            let of = move |(group, course)| Pair { first, second, gap_ms, course, group, expected };
+            let of = move |(group, course)| FaultPair { first, second, gap_ms, course, group, expected };
             courses.into_iter().enumerate().map(of)
         });
         runs.max_by_key(|pair| pair.course.badness())

@@ -1,14 +1,14 @@
 //! Parses the arguments of `systole plan`: catalogue names or script actions, joined by `and`.
 
-use super::Stage;
-use crate::script::{ScriptError, Step, read};
+use super::RehearsalCluster;
+use crate::script::{ScriptError, TimedAction, read};
 
-impl Stage {
+impl RehearsalCluster {
     /// Parses text such as `unplug alpha eth0 and after 5 kill-heart alpha` into a name and actions.
     ///
     /// # Errors
     /// The text is empty, or a part of it is invalid.
-    pub fn read(&self, words: &str) -> Result<(String, Vec<Step>), ScriptError> {
+    pub fn read(&self, words: &str) -> Result<(String, Vec<TimedAction>), ScriptError> {
         let known = self.catalogue();
         let words: Vec<&str> = words.split_whitespace().collect();
         let (mut acts, mut at_ms) = (Vec::new(), 0);
@@ -27,7 +27,7 @@ impl Stage {
                 (None, Some(line)) => read(&format!("0 {line}"), self.plan()).map_err(|misread| misread.what)?,
                 (None, None) => read(&format!("0 {text}"), self.plan()).map_err(|misread| misread.what)?,
             };
-            acts.extend(found.into_iter().map(|step| Step { at_ms: at_ms + step.at_ms, ..step }));
+            acts.extend(found.into_iter().map(|step| TimedAction { at_ms: at_ms + step.at_ms, ..step }));
         }
         if acts.is_empty() {
             return Err(ScriptError::Empty);

@@ -9,20 +9,26 @@ const SERIAL: &str = "bcast eth0\nserial /dev/ttyS0\nnode alpha beta\n";
 const WITNESS: &str = "bcast eth0\nbcast eth1\nnode alpha beta\n#@ witness pi\n";
 const THREE: &str = "bcast eth0\nbcast eth1\nnode alpha beta gamma\n";
 
-fn stage(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> Stage {
+fn stage(layout: &str, keepalive_ms: u64, deadtime_ms: u64) -> RehearsalCluster {
     let times =
         format!("keepalive {keepalive_ms}ms\nwarntime {deadtime_ms}ms\ndeadtime {deadtime_ms}ms\ninitdead 30\n");
     let ha_cf = format!("{times}auto_failback on\n{layout}");
-    Stage::set(Plan::from_files(&ha_cf, "alpha IPaddr2::192.0.2.36/24/eth0\n").unwrap()).unwrap()
+    RehearsalCluster::start(ClusterPlan::from_files(&ha_cf, "alpha IPaddr2::192.0.2.36/24/eth0\n").unwrap()).unwrap()
 }
 
 /// The catalogue without random frame loss, which is not idle time.
-fn lossless(stage: &Stage) -> Vec<Incident> {
+fn lossless(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
     stage.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
 }
 
 /// Plays acts once. Returns the course of each group, and the number of inputs that the cores handled.
-fn run(stage: &Stage, acts: &[Step], lasts_ms: Option<u64>, die: u64, skips: bool) -> (Vec<Course>, u64) {
+fn run(
+    stage: &RehearsalCluster,
+    acts: &[TimedAction],
+    lasts_ms: Option<u64>,
+    die: u64,
+    skips: bool,
+) -> (Vec<GroupOutcome>, u64) {
     let mut world = stage.world.clone();
     (world.idle.enabled, world.idle.inputs) = (skips, 0);
     let courses = trial::play_on(&mut world, acts, lasts_ms, die);
@@ -30,9 +36,9 @@ fn run(stage: &Stage, acts: &[Step], lasts_ms: Option<u64>, die: u64, skips: boo
 }
 
 /// Are the verdicts equal, and the figures within `slack_ms` of each other?
-fn agree(one: &Course, other: &Course, slack_ms: u64) -> bool {
-    let verdicts = |c: &Course| Course { outage_ms: 0, doubled_ms: 0, back_ms: 0, ..c.clone() };
-    let figures = |c: &Course| [c.outage_ms, c.doubled_ms, c.back_ms];
+fn agree(one: &GroupOutcome, other: &GroupOutcome, slack_ms: u64) -> bool {
+    let verdicts = |c: &GroupOutcome| GroupOutcome { outage_ms: 0, doubled_ms: 0, back_ms: 0, ..c.clone() };
+    let figures = |c: &GroupOutcome| [c.outage_ms, c.doubled_ms, c.back_ms];
     verdicts(one) == verdicts(other)
         && one.badness().0 == other.badness().0
         && figures(one).into_iter().zip(figures(other)).all(|(a, b)| a.abs_diff(b) <= slack_ms)
@@ -65,7 +71,7 @@ fn frame_loss_is_limited_to_the_heartbeats_around_the_last_fault() {
 }
 
 /// Plays acts with and without skipping, compares the results, and returns the two costs.
-fn compare(stage: &Stage, name: &str, acts: &[Step], lasts_ms: Option<u64>) -> [u64; 2] {
+fn compare(stage: &RehearsalCluster, name: &str, acts: &[TimedAction], lasts_ms: Option<u64>) -> [u64; 2] {
     let [(short, short_cost), (full, full_cost)] = [true, false].map(|skips| run(stage, acts, lasts_ms, 1, skips));
     // After a jump a repeated probe may be at another point of its round.
     let slack_ms = 1000.min(stage.world.keepalive_ns() / MS * 25);
@@ -93,7 +99,7 @@ fn a_frozen_node_finds_the_same_gap_in_sequence_numbers_with_and_without_skippin
     let stage = stage(SERIAL, 2000, 10_000);
     for words in ["kill-heart beta and after 5 freeze alpha for 25", "freeze alpha for 25 and kill-heart beta"] {
         let acts = stage.read(words).unwrap().1;
-        for die in 1..=trial::DICE {
+        for die in 1..=trial::RUNS_PER_INCIDENT {
             let [short, full] = [true, false].map(|skips| run(&stage, &acts, Some(30_000), die, skips).0);
             assert!(agree(&short[0], &full[0], 200), "{words}: skipped {short:?}, played in full {full:?}");
         }

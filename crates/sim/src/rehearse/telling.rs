@@ -1,30 +1,32 @@
 //! Describes the outcome for a group: what happens during the fault, and after its repair.
 
-use super::trial::{Course, Stands};
-use crate::plan::Plan;
+use super::trial::{GroupLocation, GroupOutcome};
+use crate::plan::ClusterPlan;
 
 /// Describes an outcome, for example `beta takes over; fails back to alpha`.
-pub fn sentence(plan: &Plan, course: &Course) -> String {
+pub fn describe_outcome(plan: &ClusterPlan, course: &GroupOutcome) -> String {
     let name = |node: usize| plan.name(node).as_str();
     let mut words = match (course.before, course.lasting) {
-        (_, Stands::Doubled(2)) => "active on both nodes until fixed".to_owned(),
-        (_, Stands::Doubled(many)) => format!("active on {many} nodes until fixed"),
-        (_, Stands::Nowhere) => "down until fixed".to_owned(),
-        (Stands::On(before), Stands::On(node)) if node != before => format!("{} takes over", name(node)),
-        (_, Stands::On(node)) if course.moves == 2 && plan.count() == 2 => {
+        (_, GroupLocation::Doubled(2)) => "active on both nodes until fixed".to_owned(),
+        (_, GroupLocation::Doubled(many)) => format!("active on {many} nodes until fixed"),
+        (_, GroupLocation::Nowhere) => "down until fixed".to_owned(),
+        (GroupLocation::On(before), GroupLocation::On(node)) if node != before => format!("{} takes over", name(node)),
+        (_, GroupLocation::On(node)) if course.moves == 2 && plan.count() == 2 => {
             format!("{} takes over; fails back to {}", name(1 - node.min(1)), name(node))
         }
-        (_, Stands::On(node)) if course.moves > 1 => format!("moves {} times and ends on {}", course.moves, name(node)),
-        (_, Stands::On(node)) if course.outage_ms > 0 => format!("{} recovers", name(node)),
-        (_, Stands::On(node)) => format!("{} stays active", name(node)),
+        (_, GroupLocation::On(node)) if course.moves > 1 => {
+            format!("moves {} times and ends on {}", course.moves, name(node))
+        }
+        (_, GroupLocation::On(node)) if course.outage_ms > 0 => format!("{} recovers", name(node)),
+        (_, GroupLocation::On(node)) => format!("{} stays active", name(node)),
     };
     match course.after {
         _ if course.cleanup => words.push_str("; then needs `systole cleanup`"),
-        Stands::Nowhere => words.push_str("; down after the fix"),
-        Stands::Doubled(_) => words.push_str("; split brain after the fix"),
-        Stands::On(node) => match course.lasting {
-            Stands::On(lasting) if lasting == node => {}
-            Stands::On(_) if course.before == course.after => {
+        GroupLocation::Nowhere => words.push_str("; down after the fix"),
+        GroupLocation::Doubled(_) => words.push_str("; split brain after the fix"),
+        GroupLocation::On(node) => match course.lasting {
+            GroupLocation::On(lasting) if lasting == node => {}
+            GroupLocation::On(_) if course.before == course.after => {
                 words.push_str(&format!("; fails back to {}", name(node)))
             }
             _ => words.push_str(&format!("; then runs on {}", name(node))),

@@ -2,18 +2,18 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::script::{read, words};
-use systole_core::Ask;
+use crate::script::{format_actions, read};
+use systole_core::ClusterRequest;
 
 const HA_CF: &str = "logfacility local0\nkeepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\nudpport 694\n\
                      bcast eth0\nserial /dev/ttyS0\nauto_failback on\nnode nico.test.local\nnode dracofeu\n";
 const HARESOURCES: &str = "nico.test.local IPaddr2::192.168.1.236/24/eth0:0 apache2 MailTo::root\n";
 
-fn stage(ha_cf: &str) -> Stage {
-    Stage::set(Plan::from_files(ha_cf, HARESOURCES).unwrap()).unwrap()
+fn stage(ha_cf: &str) -> RehearsalCluster {
+    RehearsalCluster::start(ClusterPlan::from_files(ha_cf, HARESOURCES).unwrap()).unwrap()
 }
 
-fn some(stage: &Stage, names: &[&str]) -> Vec<Row> {
+fn some(stage: &RehearsalCluster, names: &[&str]) -> Vec<IncidentResult> {
     let all = stage.catalogue();
     let one =
         |name: &&str| all.iter().find(|i| i.name == *name).unwrap_or_else(|| panic!("no {name}: {all:?}")).clone();
@@ -21,24 +21,24 @@ fn some(stage: &Stage, names: &[&str]) -> Vec<Row> {
 }
 
 #[test]
-fn no_single_fault_of_the_tutorial_makes_two_masters() {
+fn no_single_fault_causes_a_split_brain_in_the_tutorial() {
     let stage = stage(HA_CF);
     let rows = stage.singles(stage.catalogue(), 2, |_, _| {});
-    let level = Level::of(stage.plan(), &rows);
+    let level = RehearsedLevel::of(stage.plan(), &rows);
     assert_eq!((level.number, level.fault.as_deref()), (2, None), "{level:?}");
     // Only a dead switch cuts both nodes off from the clients.
-    let dark: Vec<&str> = rows.iter().filter(|r| r.dark()).map(|r| r.incident.name.as_str()).collect();
+    let dark: Vec<&str> = rows.iter().filter(|r| r.is_down()).map(|r| r.incident.name.as_str()).collect();
     assert_eq!(dark, ["switch eth0"]);
     assert_eq!(stage.level_number(2), level.number, "the quick way says the same");
     assert_eq!(stage.level(2), level);
 }
 
 #[test]
-fn figures_are_those_of_a_pair() {
+fn outages_of_a_pair_are_plausible() {
     let stage = stage(HA_CF);
     let rows =
         some(&stage, &["power-cut nico.test.local", "unplug nico.test.local eth0", "silent /dev/ttyS0", "switch eth0"]);
-    let told: Vec<String> = rows.iter().map(|row| sentence(stage.plan(), row.worst(0).unwrap())).collect();
+    let told: Vec<String> = rows.iter().map(|row| describe_outcome(stage.plan(), row.worst(0).unwrap())).collect();
     let back = "dracofeu takes over; fails back to nico.test.local";
     let dark = "down until fixed; then runs on nico.test.local";
     assert_eq!(told, [back, back, "nico.test.local stays active", dark]);
@@ -50,22 +50,23 @@ fn figures_are_those_of_a_pair() {
     let (_, cable) = rows[1].outage_ms(0);
     assert!((1..1500).contains(&cable), "a lost carrier is reported over the other link: {cable}");
     assert_eq!(rows[2].outage_ms(0), (0, 0));
-    assert!(rows[3].dark() && !rows[3].two_masters());
+    assert!(rows[3].is_down() && !rows[3].has_split_brain());
 }
 
 #[test]
-fn one_medium_is_level_0_and_a_second_network_is_what_helps() {
+fn single_link_is_level_0_and_a_second_network_is_proposed() {
     let stage = stage(&HA_CF.replace("serial /dev/ttyS0\n", ""));
     let level = stage.level(2);
     assert_eq!(level.number, 0, "{level:?}");
     assert!(level.because.contains("eth0"), "{level:?}");
     let proposal = proposal(stage.plan(), &level, 2).unwrap().unwrap();
-    assert_eq!(proposal, Proposal { line: Some("bcast eth1".into()), expire: false, level: 2 });
+    assert_eq!(proposal, LevelProposal { line: Some("bcast eth1".into()), expire: false, level: 2 });
     for (media, line) in
         [("bcast ens3", "bcast ens4"), ("bcast lan", "bcast eth0"), ("bcast eth1\nucast eth0 b", "bcast eth2")]
     {
-        let plan = Plan::from_files(&HA_CF.replace("bcast eth0\nserial /dev/ttyS0", media), HARESOURCES).unwrap();
-        assert_eq!(level::another_medium(&plan).0, line, "{media}");
+        let plan =
+            ClusterPlan::from_files(&HA_CF.replace("bcast eth0\nserial /dev/ttyS0", media), HARESOURCES).unwrap();
+        assert_eq!(level::second_network(&plan).0, line, "{media}");
     }
 }
 
@@ -73,27 +74,30 @@ fn one_medium_is_level_0_and_a_second_network_is_what_helps() {
 #[test]
 fn an_address_without_an_interface_is_where_the_clients_are() {
     let ha_cf = HA_CF.replace("serial /dev/ttyS0\n", "");
-    let bare = Plan::from_files(&ha_cf, "nico.test.local 192.168.1.236 apache2\n").unwrap();
+    let bare = ClusterPlan::from_files(&ha_cf, "nico.test.local 192.168.1.236 apache2\n").unwrap();
     assert_eq!(bare.groups()[0].interfaces, ["eth0"]);
-    assert_eq!(Stage::set(bare).unwrap().level_number(2), 0);
+    assert_eq!(RehearsalCluster::start(bare).unwrap().level_number(2), 0);
 }
 
 #[test]
 fn an_address_that_stays_when_its_daemon_dies_costs_a_level() {
     let stays = stage(&format!("{HA_CF}#@ expire off\n"));
     let rows = stays.singles(stays.catalogue(), 2, |_, _| {});
-    let guilty = |kind| rows.iter().find(|row| row.incident.kind == kind && row.two_masters());
-    assert!(guilty(Kind::Path).is_none(), "a link failure is harmless while the daemon runs");
-    let level = Level::of(stays.plan(), &rows);
-    assert_eq!((level.number, level.fault.as_deref()), (0, guilty(Kind::Unwatched).map(|row| &*row.incident.name)));
+    let guilty = |kind| rows.iter().find(|row| row.incident.kind == kind && row.has_split_brain());
+    assert!(guilty(IncidentKind::Path).is_none(), "a link failure is harmless while the daemon runs");
+    let level = RehearsedLevel::of(stays.plan(), &rows);
+    assert_eq!(
+        (level.number, level.fault.as_deref()),
+        (0, guilty(IncidentKind::LinkWithoutDaemon).map(|row| &*row.incident.name))
+    );
     assert!(level.because.starts_with("when eth0 drops all traffic after the daemon on nico"), "{level:?}");
     let raise = |ha_cf: &str| {
         let stage = stage(ha_cf);
         proposal(stage.plan(), &stage.level(2), 2).unwrap().unwrap()
     };
-    assert_eq!(raise(&format!("{HA_CF}#@ expire off\n")), Proposal { line: None, expire: true, level: 2 });
+    assert_eq!(raise(&format!("{HA_CF}#@ expire off\n")), LevelProposal { line: None, expire: true, level: 2 });
     let both = raise(&HA_CF.replace("serial /dev/ttyS0", "#@ expire off"));
-    assert_eq!(both, Proposal { line: Some("bcast eth1".into()), expire: true, level: 2 });
+    assert_eq!(both, LevelProposal { line: Some("bcast eth1".into()), expire: true, level: 2 });
 }
 
 #[test]
@@ -101,14 +105,17 @@ fn two_faults_together_can_do_what_neither_does_alone() {
     let stage = stage(HA_CF);
     let rows = some(&stage, &["silent eth0", "silent /dev/ttyS0", "kill-hands dracofeu"]);
     let pairs = stage.pairs(&rows, 2, |_, _| {});
-    assert_eq!(Summary::of(&pairs), Summary { pairs: 3, two_masters: 1, only_together: 1, dark: 0, needlessly: 0 });
+    assert_eq!(
+        PairSummary::of(&pairs),
+        PairSummary { pairs: 3, split_brains: 1, only_together: 1, down: 0, needlessly: 0 }
+    );
     let worst = &pairs[0];
     assert_eq!((worst.first.min(worst.second), worst.first.max(worst.second)), (0, 1));
-    assert!(worst.two_masters() && !worst.expected && worst.course.lasting == Stands::Doubled(2));
+    assert!(worst.has_split_brain() && !worst.expected && worst.course.lasting == GroupLocation::Doubled(2));
 }
 
 #[test]
-fn a_machine_that_stands_still_serves_nobody_and_holds_nothing() {
+fn frozen_node_counts_as_neither_serving_nor_holding() {
     let stage = stage(HA_CF);
     let rows = some(
         &stage,
@@ -120,7 +127,7 @@ fn a_machine_that_stands_still_serves_nobody_and_holds_nothing() {
     assert!((1..=300).contains(&doubled), "the next heartbeat ends the split brain: {doubled}");
     let hangs = rows[2].worst(0).unwrap();
     assert!(
-        !rows[2].two_masters() && hangs.moves == 2,
+        !rows[2].has_split_brain() && hangs.moves == 2,
         "the kernel takes the address of a daemon that hangs: {hangs:?}"
     );
 }
@@ -132,27 +139,27 @@ fn a_maintenance_ends_by_itself_under_every_fault_and_leaves_no_group_without_an
     const PEACE_MS: u64 = 60_000;
     let stage = stage(HA_CF);
     for asked in 0..2 {
-        let ask = Ask::Maintain { groups: vec![], for_ms: Some(PEACE_MS), why: String::new() };
-        let begins = Step { at_ms: 0, act: Act::Ask { node: asked, ask } };
+        let ask = ClusterRequest::Maintain { groups: vec![], for_ms: Some(PEACE_MS), why: String::new() };
+        let begins = TimedAction { at_ms: 0, act: SimAction::Ask { node: asked, ask } };
         for incident in stage.catalogue() {
-            let later = incident.acts.iter().map(|step| Step { at_ms: step.at_ms + 5000, ..step.clone() });
-            let acts: Vec<Step> = [begins.clone()].into_iter().chain(later).collect();
+            let later = incident.acts.iter().map(|step| TimedAction { at_ms: step.at_ms + 5000, ..step.clone() });
+            let acts: Vec<TimedAction> = [begins.clone()].into_iter().chain(later).collect();
             let usual = &trial::play(&stage.world, &incident.acts, incident.lasts_ms, 1)[0];
             let course = &trial::play(&stage.world, &acts, Some(PEACE_MS + 5000), 1)[0];
-            let served = |stands| matches!(stands, Stands::On(_));
+            let served = |stands| matches!(stands, GroupLocation::On(_));
             assert!(
                 served(course.lasting) || !served(usual.lasting),
                 "{}: {course:?}, without: {usual:?}",
                 incident.name
             );
             assert!(served(course.after), "{}: {course:?}", incident.name);
-            assert!(course.doubled_ms <= usual.doubled_ms.max(TWO_MASTERS_MS), "{}: {course:?}", incident.name);
+            assert!(course.doubled_ms <= usual.doubled_ms.max(SPLIT_BRAIN_MS), "{}: {course:?}", incident.name);
         }
     }
 }
 
 #[test]
-fn a_situation_is_read_and_told() {
+fn situation_is_parsed_and_has_a_timeline() {
     let stage = stage(HA_CF);
     let (name, acts) = stage.read("unplug nico.test.local eth0 and after 20 power-cut dracofeu").unwrap();
     assert_eq!(acts.iter().map(|step| step.at_ms).collect::<Vec<_>>(), [0, 20_000]);
@@ -160,7 +167,7 @@ fn a_situation_is_read_and_told() {
         stage.timeline(&acts).lines.into_iter().map(|(_, who, what)| format!("{who} {what}")).collect();
     assert!(told.iter().any(|line| line == "* power-cut dracofeu"), "{told:?}");
     assert!(told.iter().any(|line| line.starts_with("= 192.168.1.236: runs on dracofeu")), "{told:?}");
-    assert!(stage.situation(name, acts).dark());
+    assert!(stage.situation(name, acts).is_down());
     for wrong in ["", "explode nico.test.local", "power-cut nobody", "after x power-cut dracofeu"] {
         assert!(stage.read(wrong).is_err(), "{wrong}");
     }
@@ -171,7 +178,7 @@ fn every_act_of_the_catalogue_can_be_written_and_read() {
     let stage = stage(HA_CF);
     for incident in stage.catalogue() {
         assert_eq!(
-            read(&words(&incident.acts, stage.plan()), stage.plan()).unwrap(),
+            read(&format_actions(&incident.acts, stage.plan()), stage.plan()).unwrap(),
             incident.acts,
             "{}",
             incident.name
@@ -183,9 +190,9 @@ fn every_act_of_the_catalogue_can_be_written_and_read() {
 #[test]
 fn a_group_follows_its_leader_away_from_a_dead_cable_or_port() {
     let follows = "nico.test.local IPaddr2::192.168.1.236/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n";
-    let stage = Stage::set(Plan::from_files(HA_CF, follows).unwrap()).unwrap();
+    let stage = RehearsalCluster::start(ClusterPlan::from_files(HA_CF, follows).unwrap()).unwrap();
     for row in some(&stage, &["unplug nico.test.local eth0", "shut-port nico.test.local eth0"]) {
         let course = row.worst(0).unwrap();
-        assert!(!row.dark() && !row.two_masters() && course.moves == 1, "{}: {course:?}", row.incident.name);
+        assert!(!row.is_down() && !row.has_split_brain() && course.moves == 1, "{}: {course:?}", row.incident.name);
     }
 }

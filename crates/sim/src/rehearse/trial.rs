@@ -1,20 +1,20 @@
 //! One run of a rehearsal: injects faults into a healthy cluster, waits, repairs everything, and measures the effect on
 //! each group.
 
-use super::TWO_MASTERS_MS;
-use super::catalogue::Incident;
-use crate::chronicle::{Chronicle, Figures};
+use super::SPLIT_BRAIN_MS;
+use super::catalogue::RehearsedIncident;
+use crate::chronicle::{GroupStatistics, RunLog};
 use crate::clock::{MS, SECOND};
-use crate::random::Random;
+use crate::random::SeededRandom;
 use crate::run::nanos;
-use crate::script::{Act, Step, Trouble};
-use crate::world::World;
+use crate::script::{LastingFault, SimAction, TimedAction};
+use crate::world::SimWorld;
 use std::time::Duration;
-use systole_core::Ask;
+use systole_core::ClusterRequest;
 
 /// The number of runs of each single incident. They differ in the phase of the heartbeats and in the durations of
 /// agents.
-pub(crate) const DICE: u64 = 5;
+pub(crate) const RUNS_PER_INCIDENT: u64 = 5;
 /// The time from detecting a failure until every move is over: the usual durations of the agents, plus a margin.
 const MOVED_NS: u64 = 8 * SECOND;
 /// Replaces `MOVED_NS` if the cluster must wait for an agent's timeout, a retry delay, or a clean restart of a daemon.
@@ -27,7 +27,7 @@ pub(super) const LOSSY_BEATS_IN_PAIR: u32 = 300;
 
 /// Where a group runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stands {
+pub enum GroupLocation {
     /// This node serves the group, and no other node has its address.
     On(usize),
     /// No node serves the group.
@@ -38,15 +38,15 @@ pub enum Stands {
 
 /// The outcome of one run for one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Course {
+pub struct GroupOutcome {
     /// Where the group ran before the faults.
-    pub before: Stands,
+    pub before: GroupLocation,
     /// Where the group ran just before the repair.
-    pub lasting: Stands,
+    pub lasting: GroupLocation,
     /// The group was down just before the repair, although a node that clients reach could have started it.
     pub idle_machine: bool,
     /// Where the group ran after the repair, and after `systole cleanup` if that was needed.
-    pub after: Stands,
+    pub after: GroupLocation,
     /// The downtime before the repair.
     pub outage_ms: u64,
     /// The total time for which several nodes had the address.
@@ -63,28 +63,28 @@ pub struct Course {
 
 /// An incident and its runs. Each run has one outcome for each group.
 #[derive(Debug, Clone)]
-pub struct Row {
+pub struct IncidentResult {
     /// The simulated incident.
-    pub incident: Incident,
+    pub incident: RehearsedIncident,
     /// The outcomes, by run and group.
-    pub runs: Vec<Vec<Course>>,
+    pub runs: Vec<Vec<GroupOutcome>>,
 }
 
 /// One run with everything that happened in it until the faults were repaired, which was at `end`.
-pub(super) struct Watched {
-    pub(super) chronicle: Chronicle,
+pub(super) struct RecordedRun {
+    pub(super) chronicle: RunLog,
     pub(super) end: u64,
-    pub(super) courses: Vec<Course>,
+    pub(super) courses: Vec<GroupOutcome>,
 }
 
-impl Row {
+impl IncidentResult {
     /// Returns the outcomes of one group in all runs.
-    pub fn of_group(&self, group: usize) -> impl Iterator<Item = &Course> {
+    pub fn of_group(&self, group: usize) -> impl Iterator<Item = &GroupOutcome> {
         self.runs.iter().filter_map(move |run| run.get(group))
     }
 
     /// Returns the worst outcome of a group.
-    pub fn worst(&self, group: usize) -> Option<&Course> {
+    pub fn worst(&self, group: usize) -> Option<&GroupOutcome> {
         self.of_group(group).max_by_key(|course| course.badness())
     }
 
@@ -94,13 +94,13 @@ impl Row {
     }
 
     /// Did several nodes hold a group for longer than a handover takes?
-    pub fn two_masters(&self) -> bool {
-        self.doubled_ms() > TWO_MASTERS_MS
+    pub fn has_split_brain(&self) -> bool {
+        self.doubled_ms() > SPLIT_BRAIN_MS
     }
 
     /// Is any group down while the incident lasts?
-    pub fn dark(&self) -> bool {
-        self.runs.iter().flatten().any(|course| course.lasting == Stands::Nowhere)
+    pub fn is_down(&self) -> bool {
+        self.runs.iter().flatten().any(|course| course.lasting == GroupLocation::Nowhere)
     }
 
     /// Median and worst outage of a group, in milliseconds.
@@ -112,26 +112,26 @@ impl Row {
 
     /// Returns a sort key that is greater for a worse result.
     pub fn badness(&self) -> (bool, u64, bool, u64) {
-        self.runs.iter().flatten().map(Course::badness).max().unwrap_or_default()
+        self.runs.iter().flatten().map(GroupOutcome::badness).max().unwrap_or_default()
     }
 }
 
-impl Course {
+impl GroupOutcome {
     /// Returns a sort key that is greater for a worse outcome: split brain first, then lasting downtime, then the
     /// length of the outage.
     pub fn badness(&self) -> (bool, u64, bool, u64) {
-        let two = self.doubled_ms > TWO_MASTERS_MS;
-        (two, if two { self.doubled_ms } else { 0 }, self.lasting == Stands::Nowhere, self.outage_ms)
+        let two = self.doubled_ms > SPLIT_BRAIN_MS;
+        (two, if two { self.doubled_ms } else { 0 }, self.lasting == GroupLocation::Nowhere, self.outage_ms)
     }
 }
 
 /// Shortens each period of frame loss to `beats` heartbeats, keeping the part around the last act.
-pub(super) fn limit_loss(acts: &[Step], keepalive: Duration, beats: u32) -> Vec<Step> {
+pub(super) fn limit_loss(acts: &[TimedAction], keepalive: Duration, beats: u32) -> Vec<TimedAction> {
     let longest = nanos(keepalive.saturating_mul(beats)) / MS;
     let last = acts.iter().map(|step| step.at_ms).max().unwrap_or(0);
     let mut acts = acts.to_vec();
-    for Step { at_ms, act } in &mut acts {
-        if let Act::Trouble { trouble: Trouble::Loss { .. }, ms: Some(ms) } = act
+    for TimedAction { at_ms, act } in &mut acts {
+        if let SimAction::Fault { trouble: LastingFault::Loss { .. }, ms: Some(ms) } = act
             && *ms > longest
         {
             *at_ms = last.saturating_sub(longest / 2).clamp(*at_ms, *at_ms + *ms - longest);
@@ -144,118 +144,127 @@ pub(super) fn limit_loss(acts: &[Step], keepalive: Duration, beats: u32) -> Vec<
 
 /// Plays actions on a clone of a healthy world, and returns the outcome for each group. The faults end by themselves
 /// after `lasts_ms`.
-pub(crate) fn play(quiet: &World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
+pub(crate) fn play(quiet: &SimWorld, acts: &[TimedAction], lasts_ms: Option<u64>, die: u64) -> Vec<GroupOutcome> {
     play_on(&mut quiet.clone(), acts, lasts_ms, die)
 }
 
 /// Plays actions like `play`, without cloning the world.
-pub(super) fn play_on(world: &mut World, acts: &[Step], lasts_ms: Option<u64>, die: u64) -> Vec<Course> {
-    (world.random, world.durations) = (Random::new(die), Some(Random::new(!die)));
+pub(super) fn play_on(
+    world: &mut SimWorld,
+    acts: &[TimedAction],
+    lasts_ms: Option<u64>,
+    die: u64,
+) -> Vec<GroupOutcome> {
+    (world.random, world.durations) = (SeededRandom::new(die), Some(SeededRandom::new(!die)));
     world.records = acts.iter().any(|step| uses_recordings(&step.act));
     let timing = world.plan.timing();
     let beats = u64::try_from(2 * timing.keepalive().as_millis()).unwrap_or(u64::MAX);
     let moment = world.random.span(0, beats);
     // What an object store's failure does depends on the time since its last check.
     let unchecked = world.plan.slow_check_period().map_or(0, nanos);
-    world.pass(moment + unchecked * (die % DICE) / DICE);
+    world.pass(moment + unchecked * (die % RUNS_PER_INCIDENT) / RUNS_PER_INCIDENT);
     let before = inject(world, acts, lasts_ms);
     repair(world, acts, &before)
 }
 
 /// Plays the acts and waits until the cluster has reacted. Returns where each group ran before.
-fn inject(world: &mut World, acts: &[Step], lasts_ms: Option<u64>) -> Vec<Stands> {
-    let before = (0..world.plan.groups().len()).map(|group| stands(world, group)).collect();
+fn inject(world: &mut SimWorld, acts: &[TimedAction], lasts_ms: Option<u64>) -> Vec<GroupLocation> {
+    let before = (0..world.plan.groups().len()).map(|group| location(world, group)).collect();
     let timing = world.plan.timing();
     let dead = nanos(timing.deadtime());
-    world.chronicle = Some(Chronicle::default());
-    world.note_standing();
+    world.chronicle = Some(RunLog::default());
+    world.log_placement();
     let begun = world.now;
     for step in acts {
         let due = begun + step.at_ms * MS;
         let left = due.saturating_sub(world.now);
         world.pass(left);
         world.act(&step.act);
-        world.note_standing();
+        world.log_placement();
     }
     let over = lasts_ms.map_or(0, |ms| (begun + ms * MS).saturating_sub(world.now) + dead + 10 * SECOND);
     // Two faults may leave a node that boots without its peer, and so waits for initdead.
     let alone = if acts.len() > 1 { nanos(timing.initdead()) + dead } else { 0 };
-    world.pass(alone + over.max(2 * dead + answered_ns(acts)));
+    world.pass(alone + over.max(2 * dead + reaction_ns(acts)));
     before
 }
 
 /// Repairs all faults, waits for the recovery, and sums up the run for each group.
-fn repair(world: &mut World, acts: &[Step], before: &[Stands]) -> Vec<Course> {
-    let (groups, dead, answered) = (before.len(), nanos(world.plan.timing().deadtime()), answered_ns(acts));
-    let lasting: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(world, g), figures(world, g))).collect();
-    let idle = |group: usize| lasting[group].0 == Stands::Nowhere && world.could_be_served(group);
+fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) -> Vec<GroupOutcome> {
+    let (groups, dead, answered) = (before.len(), nanos(world.plan.timing().deadtime()), reaction_ns(acts));
+    let lasting: Vec<(GroupLocation, GroupStatistics)> =
+        (0..groups).map(|g| (location(world, g), figures(world, g))).collect();
+    let idle = |group: usize| lasting[group].0 == GroupLocation::Nowhere && world.could_be_served(group);
     let idle_machine: Vec<bool> = (0..groups).map(idle).collect();
-    world.mend();
-    world.note_standing();
+    world.repair_all();
+    world.log_placement();
     world.pass(3 * dead + answered);
-    let after: Vec<(Stands, Figures)> = (0..groups).map(|g| (stands(world, g), figures(world, g))).collect();
-    let served = |stands: &Stands| matches!(stands, Stands::On(_));
+    let after: Vec<(GroupLocation, GroupStatistics)> =
+        (0..groups).map(|g| (location(world, g), figures(world, g))).collect();
+    let served = |stands: &GroupLocation| matches!(stands, GroupLocation::On(_));
     let cleanup = after.iter().any(|(stands, _)| !served(stands));
     if cleanup {
-        (0..world.nodes.len()).for_each(|node| world.ask(node, Ask::Cleanup { group: None }));
+        (0..world.nodes.len()).for_each(|node| world.ask(node, ClusterRequest::Cleanup { group: None }));
         world.pass(2 * dead + answered);
     }
     let course = |group: usize| {
         let ((lasting, then), (mended, later)) = (&lasting[group], &after[group]);
-        Course {
+        GroupOutcome {
             before: before[group],
             lasting: *lasting,
             idle_machine: idle_machine[group],
-            after: stands(world, group),
+            after: location(world, group),
             outage_ms: then.outage_ns / MS,
             doubled_ms: later.doubled_ns / MS,
             back_ms: (later.outage_ns - then.outage_ns) / MS,
             moves: then.moves,
             lost: world.data[group].lost,
-            cleanup: !served(mended) && served(&stands(world, group)),
+            cleanup: !served(mended) && served(&location(world, group)),
         }
     };
     (0..groups).map(course).collect()
 }
 
 /// One run that begins at once, in which agents take their usual times.
-pub(super) fn watch(quiet: &World, acts: &[Step]) -> Watched {
+pub(super) fn watch(quiet: &SimWorld, acts: &[TimedAction]) -> RecordedRun {
     let mut world = quiet.clone();
     world.random.steady();
     // One run is cheap, and its timeline has to show every log line at its exact time.
     world.idle.enabled = false;
     let before = inject(&mut world, acts, None);
     let (chronicle, end) = (world.chronicle.clone().unwrap_or_default(), world.now);
-    Watched { chronicle, end, courses: repair(&mut world, acts, &before) }
+    RecordedRun { chronicle, end, courses: repair(&mut world, acts, &before) }
 }
 
-fn uses_recordings(act: &Act) -> bool {
+fn uses_recordings(act: &SimAction) -> bool {
     matches!(
         act,
-        Act::Replay { .. }
-            | Act::ReplayUnheard { .. }
-            | Act::ReplayNewborn { .. }
-            | Act::Malformed { .. }
-            | Act::Anew { .. }
+        SimAction::Replay { .. }
+            | SimAction::ReplayUnheard { .. }
+            | SimAction::ReplayNewborn { .. }
+            | SimAction::Malformed { .. }
+            | SimAction::Revert { .. }
     )
 }
 
 /// Returns the time that a cluster needs to react to these actions once it has detected them.
-fn answered_ns(acts: &[Step]) -> u64 {
-    let slow = |step: &Step| matches!(step.act, Act::Trouble { trouble: Trouble::Agent { .. }, .. } | Act::Ask { .. });
+fn reaction_ns(acts: &[TimedAction]) -> u64 {
+    let slow = |step: &TimedAction| {
+        matches!(step.act, SimAction::Fault { trouble: LastingFault::Agent { .. }, .. } | SimAction::Ask { .. })
+    };
     if acts.iter().any(slow) { SLOW_NS } else { MOVED_NS }
 }
 
 /// Returns where a group currently runs.
-pub(crate) fn stands(world: &World, group: usize) -> Stands {
+pub(crate) fn location(world: &SimWorld, group: usize) -> GroupLocation {
     let standing = world.standing(group);
     match (standing.holders.len(), standing.servers.first()) {
-        (2.., _) => Stands::Doubled(standing.holders.len()),
-        (_, Some(node)) => Stands::On(*node),
-        (_, None) => Stands::Nowhere,
+        (2.., _) => GroupLocation::Doubled(standing.holders.len()),
+        (_, Some(node)) => GroupLocation::On(*node),
+        (_, None) => GroupLocation::Nowhere,
     }
 }
 
-fn figures(world: &World, group: usize) -> Figures {
+fn figures(world: &SimWorld, group: usize) -> GroupStatistics {
     world.chronicle.as_ref().map(|chronicle| chronicle.figures(group, world.now)).unwrap_or_default()
 }

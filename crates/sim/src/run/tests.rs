@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{run, run_interruption, run_ready};
-use crate::fault::{Fault, Injected};
+use crate::fault::{InjectedCounts, SimFaultKind};
 
 /// Seeds of one `cargo test`; `make sim` runs many more.
 const SEEDS: u64 = 24;
@@ -10,21 +10,21 @@ const SEEDS: u64 = 24;
 #[test]
 fn a_seed_gives_the_same_story_each_time() {
     let (first, second) = (run(3, true), run(3, true));
-    assert!(first.story.len() > 100, "{} lines", first.story.len());
-    assert_eq!(first.story, second.story);
-    assert_ne!(first.story, run(4, true).story);
+    assert!(first.trace.len() > 100, "{} lines", first.trace.len());
+    assert_eq!(first.trace, second.trace);
+    assert_ne!(first.trace, run(4, true).trace);
 }
 
 #[test]
 fn the_first_seeds_break_no_rule_and_inject_every_fault() {
-    let mut injected = Injected::default();
+    let mut injected = InjectedCounts::default();
     for seed in 0..SEEDS {
         let report = run(seed, false);
         assert_eq!(report.violation, None, "seed {seed}");
         assert!(report.starts > 0, "seed {seed}: nothing was ever started");
         injected.add(&report.injected);
     }
-    for fault in Fault::ALL {
+    for fault in SimFaultKind::ALL {
         assert!(injected.times(fault) > 0, "{} was never injected", fault.id());
     }
 }
@@ -46,7 +46,7 @@ fn fast_failure_detection_prolongs_no_interruption() {
     for seed in 0..4 * SEEDS {
         let report = run_interruption(seed, false);
         assert_eq!(report.violation, None, "seed {seed}");
-        early_failovers += report.totals.pulseless;
+        early_failovers += report.totals.probe_failovers;
     }
     assert!(early_failovers >= SEEDS / 2, "only {early_failovers} failovers began before deadtime");
 }

@@ -1,18 +1,18 @@
 //! Optional timeline lines, which a story requests with `show TOPIC` or `ask NODE status`.
 
-use crate::chronicle::What;
+use crate::chronicle::RunEvent;
 use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{Answer, Elsewhere, Event, NodeName, Status};
+use systole_core::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLocation};
 
 /// The arguments of `show`.
 pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "probes", "rules"];
 
 /// The lines for one entry of the chronicle.
-pub(super) fn lines(what: &What, shown: &[String]) -> Vec<String> {
+pub(super) fn lines(what: &RunEvent, shown: &[String]) -> Vec<String> {
     let detail = match what {
-        What::Answered { answer: Answer::Status(seen), .. } => return status(seen),
-        What::Told { event: told, .. } => event(told),
-        What::Ordered { job, .. } => {
+        RunEvent::Answered { answer: ClusterResponse::Status(seen), .. } => return status(seen),
+        RunEvent::Told { event: told, .. } => event(told),
+        RunEvent::Ordered { job, .. } => {
             let with = job.with.as_ref().map(|node| format!(", with {node}")).unwrap_or_default();
             let first = if job.addresses_first { ", addresses first" } else { "" };
             Some(("jobs", format!("job: {:?}{with}{first}", job.kind)))
@@ -28,15 +28,15 @@ fn event(event: &Event) -> Option<(&'static str, String)> {
         Event::LateBeat { node, .. } => ("links", format!("late heartbeat from {node}")),
         Event::Maintenance { step, elsewhere: false, .. } => ("maintenance", format!("maintenance: {step:?}")),
         Event::PingDead { node } => ("pings", format!("ping node {node} is dead")),
-        Event::Wire { wire, .. } => ("probes", format!("ARP probe: {wire:?}")),
+        Event::ArpProbe { wire, .. } => ("probes", format!("ARP probe: {wire:?}")),
         Event::Rule { rule, why } => ("rules", format!("quorum rule {rule:?}: {why}")),
-        Event::StandsBack { over: false } => ("rules", "no quorum: removes its addresses".to_owned()),
-        Event::StandsBack { over: true } => ("rules", "has quorum again: restores its addresses".to_owned()),
+        Event::QuorumLost { over: false } => ("rules", "no quorum: removes its addresses".to_owned()),
+        Event::QuorumLost { over: true } => ("rules", "has quorum again: restores its addresses".to_owned()),
         _ => return None,
     })
 }
 
-fn status(status: &Status) -> Vec<String> {
+fn status(status: &ClusterStatus) -> Vec<String> {
     let peers = status.nodes.iter().filter(|node| !node.me).map(peer);
     let maintenance =
         status.maintenance.iter().map(|it| format!("maintenance for {} s more", (it.left_ms + 500) / 1000));
@@ -48,9 +48,9 @@ fn group(group: &GroupStatus) -> String {
     let mut parts =
         vec![format!("{} on [{}], here {:?} and {:?}", group.key, names(&group.owners), group.here, group.fitness)];
     parts.extend(group.elsewhere.iter().map(|elsewhere| match elsewhere {
-        Elsewhere::Answers { by, serves: Some(true), .. } => format!("{by} answers and serves"),
-        Elsewhere::Answers { by, .. } => format!("{by} answers"),
-        Elsewhere::Unheard { nodes } => format!("perhaps on {}", names(nodes)),
+        UnknownLocation::Answers { by, serves: Some(true), .. } => format!("{by} answers and serves"),
+        UnknownLocation::Answers { by, .. } => format!("{by} answers"),
+        UnknownLocation::Unheard { nodes } => format!("perhaps on {}", names(nodes)),
     }));
     if let Some(warm) = &group.warm {
         parts.push(format!("{:?} here", warm.here));
@@ -67,7 +67,7 @@ fn peer(peer: &NodeStatus) -> String {
     let mut parts = vec![format!("{} is {:?}", peer.name, peer.state)];
     parts.extend((peer.hears_us == Some(false)).then(|| "does not receive our heartbeats".to_owned()));
     // Omit the fields, whose ages depend on timing.
-    parts.extend(peer.named.iter().filter_map(|named| format!("{named:?}").split(' ').next().map(str::to_owned)));
+    parts.extend(peer.problems.iter().filter_map(|named| format!("{named:?}").split(' ').next().map(str::to_owned)));
     parts.extend(peer.silence.iter().map(|it| format!("dead after {} ms ({:?})", it.verdict_ms, it.verdict)));
     parts.join(", ")
 }

@@ -1,13 +1,13 @@
 //! The configuration of a scenario: its own files or the common ones, with the changes that its story makes.
 
-use super::{Unplayable, text};
+use super::{ScenarioError, text};
 use std::path::Path;
 
 /// The texts of ha.cf and haresources.
 ///
 /// # Errors
 /// A file cannot be read.
-pub fn files(dir: &Path) -> Result<(String, String), Unplayable> {
+pub fn files(dir: &Path) -> Result<(String, String), ScenarioError> {
     let story = text(dir, "story.txt")?;
     let lines_for = |file: &str| story.lines().filter_map(|line| line.strip_prefix(file)).collect::<Vec<_>>();
     let nearest = |file| if dir.join(file).exists() { text(dir, file) } else { text(&dir.join(".."), file) };

@@ -1,14 +1,14 @@
 //! Parses story.txt: a description, settings of the simulated world, and actions. See script/text.rs for the actions.
 
 use super::details::TOPICS;
-use crate::plan::Plan;
-use crate::script::{Ending, Misread, ScriptError, Step, read as read_acts};
-use crate::world::World;
-use systole_core::{Condition, Failback};
+use crate::plan::ClusterPlan;
+use crate::script::{ScriptEnding, ScriptError, ScriptLineError, TimedAction, read as read_acts};
+use crate::world::SimWorld;
+use systole_core::{Failback, GroupCondition};
 
 /// A parsed story.txt.
 #[derive(Debug, Clone)]
-pub struct Story {
+pub struct ScenarioStory {
     /// The comment at the top, which describes the situation and the expected behaviour.
     pub title: String,
     /// `dice 7`: the random seed for packet loss and corruption.
@@ -16,22 +16,22 @@ pub struct Story {
     /// `old bob`: the nodes that run Heartbeat.
     pub old: Vec<usize>,
     /// `already ada KEY`: resources that run before the daemon starts.
-    pub already: Vec<Already>,
+    pub already: Vec<PrestartedResource>,
     /// `show jobs links`: the optional topics of the timeline.
     pub shown: Vec<String>,
     /// The actions in chronological order.
-    pub acts: Vec<Step>,
+    pub acts: Vec<TimedAction>,
     /// The source text of each action.
-    pub lines: Vec<Line>,
+    pub lines: Vec<StoryLine>,
     /// `end +30` after the last act, or `end repaired`.
-    pub ending: Ending,
+    pub ending: ScriptEnding,
     /// `breaks S2`: an invariant that this story is known to violate.
     pub breaks: Option<String>,
 }
 
 /// The time and source text of an action.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct StoryLine {
     /// The time since the start.
     pub at_ms: u64,
     /// The text without the time.
@@ -40,7 +40,7 @@ pub struct Line {
 
 /// A resource that runs on a node before the daemon starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Already {
+pub struct PrestartedResource {
     /// The index of the node.
     pub node: usize,
     /// The index of the group.
@@ -49,23 +49,23 @@ pub struct Already {
     pub address: bool,
 }
 
-impl Already {
-    pub(super) fn put(&self, world: &mut World) {
+impl PrestartedResource {
+    pub(super) fn put(&self, world: &mut SimWorld) {
         let resource = &mut world.nodes[self.node].resources[self.group];
         resource.holds = self.address;
-        resource.found = if self.address { Condition::Running } else { Condition::Partial };
+        resource.found = if self.address { GroupCondition::Running } else { GroupCondition::Partial };
     }
 }
 
-impl Story {
+impl ScenarioStory {
     /// Parses a story, and applies its settings to `plan`.
     ///
     /// # Errors
     /// The first invalid line.
-    pub fn read(text: &str, plan: &mut Plan) -> Result<Story, Misread> {
+    pub fn read(text: &str, plan: &mut ClusterPlan) -> Result<ScenarioStory, ScriptLineError> {
         let comments = text.lines().map_while(|line| line.strip_prefix('#'));
         let title = comments.map(str::trim).collect::<Vec<_>>().join(" ");
-        let mut story = Story {
+        let mut story = ScenarioStory {
             title,
             dice: 1,
             old: Vec::new(),
@@ -73,7 +73,7 @@ impl Story {
             shown: Vec::new(),
             acts: Vec::new(),
             lines: Vec::new(),
-            ending: Ending::After { ms: 0 },
+            ending: ScriptEnding::After { ms: 0 },
             breaks: None,
         };
         let mut ended = false;
@@ -82,8 +82,8 @@ impl Story {
         for (number, line) in text.lines().enumerate() {
             let line = line.split_once('#').map_or(line, |(before, _)| before).trim();
             let words: Vec<&str> = line.split_whitespace().collect();
-            let misread = |what| Misread { line: number + 1, what };
-            if story.about(&words, plan).map_err(misread)? {
+            let misread = |what| ScriptLineError { line: number + 1, what };
+            if story.apply_setting(&words, plan).map_err(misread)? {
                 ended |= words.first() == Some(&"end");
             } else {
                 rest.push_str(line);
@@ -92,31 +92,31 @@ impl Story {
         }
         let count = text.lines().count();
         if !ended {
-            return Err(Misread { line: count, what: ScriptError::MissingEnd });
+            return Err(ScriptLineError { line: count, what: ScriptError::MissingEnd });
         }
         if story.title.is_empty() {
-            return Err(Misread { line: 1, what: ScriptError::MissingTitle });
+            return Err(ScriptLineError { line: 1, what: ScriptError::MissingTitle });
         }
         story.acts = read_acts(&rest, plan)?;
         let written = rest.lines().filter_map(|line| line.split_once(char::is_whitespace));
         story.lines = written
             .zip(&story.acts)
-            .map(|((_, words), step)| Line { at_ms: step.at_ms, words: words.trim().to_owned() })
+            .map(|((_, words), step)| StoryLine { at_ms: step.at_ms, words: words.trim().to_owned() })
             .collect();
         Ok(story)
     }
 
     /// Applies a line that is a setting. Returns false for any other line.
-    fn about(&mut self, words: &[&str], plan: &mut Plan) -> Result<bool, ScriptError> {
+    fn apply_setting(&mut self, words: &[&str], plan: &mut ClusterPlan) -> Result<bool, ScriptError> {
         match *words {
             ["dice", number] => self.dice = number.parse().map_err(|_| ScriptError::Seed(number.into()))?,
-            ["end", "repaired" | "mended"] => self.ending = Ending::Mended,
-            ["end", span] => self.ending = Ending::After { ms: end_ms(span)? },
+            ["end", "repaired" | "mended"] => self.ending = ScriptEnding::Repaired,
+            ["end", span] => self.ending = ScriptEnding::After { ms: end_ms(span)? },
             ["old", node] => {
                 if plan.count() != 2 || plan.settings.iter().any(|s| s.failback == Failback::Legacy) {
                     return Err(ScriptError::LegacyPeerUnsupported);
                 }
-                self.old.push(place(node, plan)?);
+                self.old.push(node_index(node, plan)?);
             }
             // These lines were applied when the configuration was read.
             ["ha.cf" | "haresources", ..] => {}
@@ -129,32 +129,35 @@ impl Story {
             ["no", "null-modem"] => plan.null_modem = false,
             ["no", "neighbours"] => plan.neighbours = false,
             ["no", "icmp"] => plan.icmp = false,
-            ["no", "pulse"] => plan.settings.iter_mut().for_each(|settings| settings.pulse = false),
+            ["no", "pulse"] => plan.settings.iter_mut().for_each(|settings| settings.host_probe = false),
             ["icmp-limit", rate] => plan.icmp_limit = Some(positive(rate)?),
             ["start-takes", seconds] => plan.start_ms = Some(positive(seconds)?.saturating_mul(1000)),
             ["arp-suppression"] => plan.arp_suppression = true,
             ["released", node] => {
-                let node = place(node, plan)?;
+                let node = node_index(node, plan)?;
                 plan.settings[node].continuity = false;
             }
             ["direct"] => plan.direct = true,
             ["disk", key] => {
                 let group = group(key, plan)?;
-                plan.settings.iter_mut().filter_map(|s| s.groups.get_mut(group)).for_each(|group| group.once = true);
+                plan.settings
+                    .iter_mut()
+                    .filter_map(|s| s.groups.get_mut(group))
+                    .for_each(|group| group.has_data = true);
             }
             ["learnt", span] => {
                 let ms = span.strip_suffix("ms").and_then(|ms| ms.parse().ok());
                 plan.worst_gap_ms = Some(ms.ok_or_else(|| ScriptError::Milliseconds(span.into()))?);
             }
-            ["copy", key] => plan.give_copy(group(key, plan)?, false),
-            ["copy", key, "alone=yes"] => plan.give_copy(group(key, plan)?, true),
-            ["database", key] => plan.give_database(group(key, plan)?),
-            ["fences"] => plan.give_fences(false),
-            ["fences", "go", "dark"] => plan.give_fences(true),
+            ["copy", key] => plan.add_replica(group(key, plan)?, false),
+            ["copy", key, "alone=yes"] => plan.add_replica(group(key, plan)?, true),
+            ["database", key] => plan.add_database(group(key, plan)?),
+            ["fences"] => plan.add_fences(false),
+            ["fences", "go", "dark"] => plan.add_fences(true),
             ["bound"] => plan.bound = true,
             ["breaks", rule] => self.breaks = Some(rule.to_owned()),
             ["clock", node, percent] => {
-                let node = place(node, plan)?;
+                let node = node_index(node, plan)?;
                 plan.clock_errors[node] = per_billion(percent)?;
             }
             ["already", node, key] => self.already.push(self::already(node, key, false, plan)?),
@@ -165,15 +168,15 @@ impl Story {
     }
 }
 
-fn already(node: &str, key: &str, address: bool, plan: &Plan) -> Result<Already, ScriptError> {
-    Ok(Already { group: group(key, plan)?, node: place(node, plan)?, address })
+fn already(node: &str, key: &str, address: bool, plan: &ClusterPlan) -> Result<PrestartedResource, ScriptError> {
+    Ok(PrestartedResource { group: group(key, plan)?, node: node_index(node, plan)?, address })
 }
 
-fn group(key: &str, plan: &Plan) -> Result<usize, ScriptError> {
+fn group(key: &str, plan: &ClusterPlan) -> Result<usize, ScriptError> {
     plan.groups().iter().position(|g| g.key == key).ok_or_else(|| ScriptError::UnknownGroup(key.into()))
 }
 
-fn place(name: &str, plan: &Plan) -> Result<usize, ScriptError> {
+fn node_index(name: &str, plan: &ClusterPlan) -> Result<usize, ScriptError> {
     let found = plan.settings.iter().position(|s| s.me.as_str() == name);
     found.ok_or_else(|| ScriptError::UnknownNode(name.into()))
 }

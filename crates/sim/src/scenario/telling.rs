@@ -3,19 +3,24 @@
 //! The text must change only if a decision changes. So it uses names instead of indexes, rounds to tenths of a second,
 //! and omits single heartbeats and links.
 
-use super::{Line, Scenario, details};
-use crate::chronicle::{Chronicle, Standing, What};
+use super::{SimScenario, StoryLine, details};
+use crate::chronicle::{ActualPlacement, RunEvent, RunLog};
 use crate::clock::{MS, SECOND};
-use crate::oracle::Violation;
-use crate::plan::Plan;
+use crate::oracle::InvariantViolation;
+use crate::plan::ClusterPlan;
 use std::fmt::Write as _;
 use systole_core::output::GroupChange;
-use systole_core::output::{CopyChange, FenceStep};
-use systole_core::{Answer, Event, GroupSettings, Refusal};
+use systole_core::output::{FenceStep, ReplicationChange};
+use systole_core::{ClusterResponse, Event, GroupSettings, RejectReason};
 
 /// Renders the contents of expected.txt.
-pub(super) fn tell(scenario: &Scenario, chronicle: &Chronicle, end: u64, violation: Option<&Violation>) -> String {
-    let teller = Teller { shown: &scenario.story.shown, ..Teller::new(&scenario.plan) };
+pub(super) fn render(
+    scenario: &SimScenario,
+    chronicle: &RunLog,
+    end: u64,
+    violation: Option<&InvariantViolation>,
+) -> String {
+    let teller = TimelineWriter { shown: &scenario.story.shown, ..TimelineWriter::new(&scenario.plan) };
     let mut text = String::new();
     for (at, who, what) in teller.lines(&scenario.story.lines, chronicle, end) {
         let _ = writeln!(text, "{:>8}  {who:<w$}  {what}", tenths(at), w = teller.width);
@@ -31,8 +36,8 @@ pub(super) fn tell(scenario: &Scenario, chronicle: &Chronicle, end: u64, violati
 }
 
 /// Returns the timeline without the summary table.
-pub(crate) fn lines(plan: &Plan, story: &[Line], chronicle: &Chronicle, end: u64) -> Vec<Told> {
-    Teller::new(plan).lines(story, chronicle, end)
+pub(crate) fn lines(plan: &ClusterPlan, story: &[StoryLine], chronicle: &RunLog, end: u64) -> Vec<TimelineEntry> {
+    TimelineWriter::new(plan).lines(story, chronicle, end)
 }
 
 /// Formats seconds with one decimal. In scenarios, agents take whole tenths, and everything else takes far less or far
@@ -51,8 +56,8 @@ fn span(ns: u64) -> String {
     }
 }
 
-struct Teller<'a> {
-    plan: &'a Plan,
+struct TimelineWriter<'a> {
+    plan: &'a ClusterPlan,
     /// Short names of the groups.
     groups: Vec<String>,
     width: usize,
@@ -60,10 +65,10 @@ struct Teller<'a> {
 }
 
 /// A line of the timeline: time, source and text. The source is a node, `*` for an action, or `=` for the actual state.
-pub(crate) type Told = (u64, String, String);
+pub(crate) type TimelineEntry = (u64, String, String);
 
-impl<'a> Teller<'a> {
-    fn new(plan: &'a Plan) -> Teller<'a> {
+impl<'a> TimelineWriter<'a> {
+    fn new(plan: &'a ClusterPlan) -> TimelineWriter<'a> {
         // A group without a name or an address of its own goes by the last argument of its key.
         let short = |key: &str| {
             let argument = key.rsplit("::").next().unwrap_or(key);
@@ -74,11 +79,11 @@ impl<'a> Teller<'a> {
         };
         let groups = plan.groups().iter().map(name).collect();
         let width = plan.settings.iter().map(|s| s.me.as_str().len()).max().unwrap_or(0);
-        Teller { plan, groups, width, shown: &[] }
+        TimelineWriter { plan, groups, width, shown: &[] }
     }
 
-    fn lines(&self, story: &[Line], chronicle: &Chronicle, end: u64) -> Vec<Told> {
-        let mut lines: Vec<Told> = Vec::new();
+    fn lines(&self, story: &[StoryLine], chronicle: &RunLog, end: u64) -> Vec<TimelineEntry> {
+        let mut lines: Vec<TimelineEntry> = Vec::new();
         for line in story {
             let at = line.at_ms * MS;
             lines.push((at, "*".into(), self.short(&line.words)));
@@ -94,16 +99,16 @@ impl<'a> Teller<'a> {
         }
         // A violated invariant may have ended the run early.
         lines.retain(|(at, ..)| *at <= end);
-        let mut truths = vec![Truth::default(); self.groups.len()];
+        let mut truths = vec![GroupTracker::default(); self.groups.len()];
         for noted in &chronicle.noted {
             let (who, what) = match &noted.what {
-                What::Stands { group, standing } => (
+                RunEvent::Stands { group, standing } => (
                     "=".into(),
-                    truths[*group].becomes(noted.at, standing).map(|how| self.stands(*group, standing, &how)),
+                    truths[*group].becomes(noted.at, standing).map(|how| self.describe_state(*group, standing, &how)),
                 ),
-                What::Told { node, event } => (self.name(*node), self.event(event)),
-                What::Answered { node, answer } => (self.name(*node), self.answer(answer)),
-                What::Ordered { node, .. } => (self.name(*node), None),
+                RunEvent::Told { node, event } => (self.name(*node), self.event(event)),
+                RunEvent::Answered { node, answer } => (self.name(*node), self.answer(answer)),
+                RunEvent::Ordered { node, .. } => (self.name(*node), None),
             };
             let more = details::lines(&noted.what, self.shown).into_iter().map(|line| self.short(&line));
             lines.extend(what.into_iter().chain(more).map(|what| (noted.at, String::clone(&who), what)));
@@ -131,7 +136,7 @@ impl<'a> Teller<'a> {
     }
 
     /// Describes the actual state of a group: `192.0.2.80: runs on bob`.
-    fn stands(&self, group: usize, now: &Standing, how: &str) -> String {
+    fn describe_state(&self, group: usize, now: &ActualPlacement, how: &str) -> String {
         let idle: Vec<usize> = now.holders.iter().copied().filter(|n| !now.servers.contains(n)).collect();
         let state = match (now.servers.as_slice(), idle.as_slice()) {
             ([], []) => "down, no node has the address".into(),
@@ -150,7 +155,7 @@ impl<'a> Teller<'a> {
                 let verb = verb(*change)?;
                 format!("{verb} {}: {why}", self.short(key))
             }
-            Event::BothHold { key, node, we_keep, .. } => {
+            Event::SplitBrain { key, node, we_keep, .. } => {
                 let verdict = if *we_keep { "this node keeps it" } else { "the peer keeps it" };
                 format!("split brain: {node} has {} too; {verdict}", self.short(key))
             }
@@ -161,12 +166,14 @@ impl<'a> Teller<'a> {
                 format!("{node} crashed {crashes} times while running {key}: failback is delayed by at least {pause}")
             }
             Event::PeerDead { node, silent_ms } => format!("{node} is dead, no heartbeat for {}", span(silent_ms * MS)),
-            Event::Copy { key, node, change, .. } => match change {
-                CopyChange::Began | CopyChange::Alone => {
+            Event::Replication { key, node, change, .. } => match change {
+                ReplicationChange::Began | ReplicationChange::Alone => {
                     format!("commits writes of {} without its replica", self.short(key))
                 }
-                CopyChange::Complete => format!("the replica of {} on {node} is in sync", self.short(key)),
-                CopyChange::Overridden => format!("{node} has taken the write grant of {} by force", self.short(key)),
+                ReplicationChange::Complete => format!("the replica of {} on {node} is in sync", self.short(key)),
+                ReplicationChange::Overridden => {
+                    format!("{node} has taken the write grant of {} by force", self.short(key))
+                }
             },
             Event::Fence { node, step: FenceStep::Shooting } => format!("fences {node}"),
             Event::Fence { node, step: FenceStep::Off } => format!("{node} is fenced"),
@@ -178,8 +185,8 @@ impl<'a> Teller<'a> {
             }
             Event::PeerRestarting { node, within_ms: None } => format!("{node} has cancelled its restart"),
             Event::PeerReturned { node } => format!("{node} is reachable again"),
-            Event::PeerRefused { node, why: Refusal::Key, .. } => format!("{node} uses a different key"),
-            Event::PeerRefused { node, why: Refusal::Version, .. } => {
+            Event::PeerRefused { node, why: RejectReason::Key, .. } => format!("{node} uses a different key"),
+            Event::PeerRefused { node, why: RejectReason::Version, .. } => {
                 format!("{node} uses an incompatible protocol version")
             }
             Event::PeerDeaf { node, deaf: true } => format!("{node} does not receive this node's heartbeats"),
@@ -204,15 +211,15 @@ impl<'a> Teller<'a> {
         })
     }
 
-    fn answer(&self, answer: &Answer) -> Option<String> {
+    fn answer(&self, answer: &ClusterResponse) -> Option<String> {
         Some(match answer {
-            Answer::Status(_) => return None,
-            Answer::Done { said } => format!("command succeeded: {said}"),
-            Answer::Refused { why } => format!("command refused: {why}"),
+            ClusterResponse::Status(_) => return None,
+            ClusterResponse::Done { said } => format!("command succeeded: {said}"),
+            ClusterResponse::Refused { why } => format!("command refused: {why}"),
         })
     }
 
-    fn table(&self, chronicle: &Chronicle, end: u64) -> String {
+    fn table(&self, chronicle: &RunLog, end: u64) -> String {
         let head = ["group", "home", "in the end", "first served", "outage", "duplicate address", "moves"];
         let mut rows = vec![head.map(str::to_owned)];
         for (group, name) in self.groups.iter().enumerate() {
@@ -248,8 +255,8 @@ impl<'a> Teller<'a> {
 
 /// Tracks the actual state of one group while the timeline is rendered.
 #[derive(Debug, Clone, Default)]
-struct Truth {
-    now: Standing,
+struct GroupTracker {
+    now: ActualPlacement,
     was_served: bool,
     /// The start of the current outage. The time before the first start is not an outage.
     down_since: Option<u64>,
@@ -257,10 +264,10 @@ struct Truth {
     doubled_since: Option<u64>,
 }
 
-impl Truth {
+impl GroupTracker {
     /// Updates the state, and returns the suffix for its line: the length of any outage or split brain that has just
     /// ended. Returns `None` if nothing has changed or a start has merely begun, which the node logs itself.
-    fn becomes(&mut self, at: u64, now: &Standing) -> Option<String> {
+    fn becomes(&mut self, at: u64, now: &ActualPlacement) -> Option<String> {
         let before = std::mem::replace(&mut self.now, now.clone());
         let begins = before.holders.is_empty() && now.holders.len() == 1 && now.servers.is_empty();
         if before == *now || begins {

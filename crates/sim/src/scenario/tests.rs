@@ -2,15 +2,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::script::Ending;
+use crate::script::ScriptEnding;
 
 const HA_CF: &str = "keepalive 1\ndeadtime 10\nwarntime 5\ninitdead 20\nbcast eth0\nserial /dev/ttyS0\nauto_failback on\n\
                      node ada bob\n";
 
-fn scenario(story: &str) -> Result<Scenario, String> {
-    let mut plan = Plan::from_files(HA_CF, "ada 192.0.2.80/24/eth0 apache2\n").unwrap();
-    let story = Story::read(story, &mut plan).map_err(|e| e.to_string())?;
-    Ok(Scenario { plan, story })
+fn scenario(story: &str) -> Result<SimScenario, String> {
+    let mut plan = ClusterPlan::from_files(HA_CF, "ada 192.0.2.80/24/eth0 apache2\n").unwrap();
+    let story = ScenarioStory::read(story, &mut plan).map_err(|e| e.to_string())?;
+    Ok(SimScenario { plan, story })
 }
 
 #[test]
@@ -20,13 +20,13 @@ fn a_story_is_read_with_all_its_words() {
     let read = scenario(text).unwrap();
     assert_eq!((read.story.title.as_str(), read.story.dice), ("Fear. Must.", 7));
     assert_eq!(read.plan.clock_errors, [0, -5_000_000]);
-    assert_eq!(read.story.already, [Already { node: 1, group: 0, address: false }]);
-    assert_eq!(read.story.ending, Ending::After { ms: 30_000 });
-    assert_eq!(read.story.lines[1], Line { at_ms: 2500, words: "boot bob".into() });
+    assert_eq!(read.story.already, [PrestartedResource { node: 1, group: 0, address: false }]);
+    assert_eq!(read.story.ending, ScriptEnding::After { ms: 30_000 });
+    assert_eq!(read.story.lines[1], StoryLine { at_ms: 2500, words: "boot bob".into() });
 }
 
 #[test]
-fn what_is_wrong_in_a_story_is_named_with_its_line() {
+fn story_errors_name_their_line() {
     for (text, said) in [
         ("# x\n0 boot ada\n", "line 2: the story needs a last line such as `end +30`"),
         ("0 boot ada\nend +3\n", "line 1: the story must start with a comment that describes it"),
@@ -46,7 +46,7 @@ fn what_is_wrong_in_a_story_is_named_with_its_line() {
 }
 
 #[test]
-fn a_power_cut_is_told_in_a_few_lines_with_its_figures() {
+fn power_failure_has_a_short_timeline() {
     let text = "# Fear.\n0 boot ada\n0 boot bob\n20 power-cut ada\nend +20\n";
     let told = scenario(text).unwrap().play().told;
     for part in [
@@ -63,7 +63,7 @@ fn a_power_cut_is_told_in_a_few_lines_with_its_figures() {
 }
 
 #[test]
-fn other_dice_tell_the_same_story_where_nothing_is_left_to_chance() {
+fn timeline_is_independent_of_the_seed_without_random_faults() {
     let told = |dice| {
         scenario(&format!("# F\ndice {dice}\n0 boot ada\n0 boot bob\n20 ask ada standby all\nend +20\n"))
             .unwrap()

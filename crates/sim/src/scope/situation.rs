@@ -1,19 +1,19 @@
 //! The situations whose first frames are critical, such as a join, a failback, a switchover, or the end of a partition.
 
 use crate::clock::{MS, SECOND};
-use crate::network::Medium;
-use crate::oracle::Violation;
-use crate::plan::{Plan, groups_of, timing_of};
+use crate::network::SimLinkKind;
+use crate::oracle::InvariantViolation;
+use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::run::nanos;
-use crate::script::{Act, Misdeed, Trouble};
-use crate::world::World;
-use systole_core::{Ask, Failback, LinkName, NodeName, Which};
+use crate::script::{LastingFault, SimAction, SimAgentFault};
+use crate::world::SimWorld;
+use systole_core::{ClusterRequest, Failback, GroupSelection, LinkName, NodeName};
 
 /// A transition, and the cluster in which it happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Situation {
+pub struct ScopeSituation {
     /// The transition.
-    pub what: What,
+    pub what: ScopeTransition,
     /// The value of `auto_failback`.
     pub failback: Failback,
     /// The number of nodes.
@@ -24,7 +24,7 @@ pub struct Situation {
 
 /// The transition that is explored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum What {
+pub enum ScopeTransition {
     /// All nodes start at once.
     ColdStart,
     /// The last node starts; the others serve.
@@ -53,38 +53,38 @@ pub enum What {
     Unplug,
 }
 
-impl What {
-    const ALL: [What; 13] = [
-        What::ColdStart,
-        What::Join,
-        What::Return,
-        What::Failback,
-        What::Standby,
-        What::Takeover,
-        What::StandbyIntoFailure,
-        What::Heal,
-        What::Thaw,
-        What::Shutdown,
-        What::HandsKilled,
-        What::HeartKilled,
-        What::Unplug,
+impl ScopeTransition {
+    const ALL: [ScopeTransition; 13] = [
+        ScopeTransition::ColdStart,
+        ScopeTransition::Join,
+        ScopeTransition::Return,
+        ScopeTransition::Failback,
+        ScopeTransition::Standby,
+        ScopeTransition::Takeover,
+        ScopeTransition::StandbyIntoFailure,
+        ScopeTransition::Heal,
+        ScopeTransition::Thaw,
+        ScopeTransition::Shutdown,
+        ScopeTransition::HandsKilled,
+        ScopeTransition::HeartKilled,
+        ScopeTransition::Unplug,
     ];
 }
 
-impl Situation {
+impl ScopeSituation {
     /// Returns every situation that is explored.
-    pub fn all() -> Vec<Situation> {
+    pub fn all() -> Vec<ScopeSituation> {
         let mut all = Vec::new();
-        for what in What::ALL {
+        for what in ScopeTransition::ALL {
             let failbacks: &[Failback] = match what {
-                What::Failback => &[Failback::On],
+                ScopeTransition::Failback => &[Failback::On],
                 _ => &[Failback::Off, Failback::On],
             };
             for failback in failbacks {
-                all.push(Situation { what, failback: *failback, nodes: 2, groups: 1 });
+                all.push(ScopeSituation { what, failback: *failback, nodes: 2, groups: 1 });
             }
-            if !matches!(what, What::Heal | What::Thaw) {
-                all.push(Situation { what, failback: Failback::On, nodes: 3, groups: 2 });
+            if !matches!(what, ScopeTransition::Heal | ScopeTransition::Thaw) {
+                all.push(ScopeSituation { what, failback: Failback::On, nodes: 3, groups: 2 });
             }
         }
         all
@@ -94,29 +94,31 @@ impl Situation {
     ///
     /// # Errors
     /// An invariant was violated during the set-up.
-    pub fn begin(self, told: bool) -> Result<World, Violation> {
+    pub fn begin(self, told: bool) -> Result<SimWorld, InvariantViolation> {
         let mut world = self.world(told);
-        if self.what == What::ColdStart {
+        if self.what == ScopeTransition::ColdStart {
             return Ok(world);
         }
         let last = self.nodes - 1;
-        (0..self.nodes).filter(|node| self.what != What::Join || *node != last).for_each(|node| world.boot(node));
+        (0..self.nodes)
+            .filter(|node| self.what != ScopeTransition::Join || *node != last)
+            .for_each(|node| world.boot(node));
         world.run(nanos(world.plan.timing().initdead()) + 3 * SECOND)?;
         let dead = nanos(world.plan.timing().deadtime());
         match self.what {
-            What::Return | What::Failback => {
-                world.act(&Act::PowerCut { node: 0, back_ms: None });
+            ScopeTransition::Return | ScopeTransition::Failback => {
+                world.act(&SimAction::PowerCut { node: 0, back_ms: None });
                 world.run(2 * dead + SECOND)?;
                 if self.nodes > 2 {
                     // Without a lease, silence does not free a group here, so hand it over first.
                     world.boot(0);
                     world.run(3 * dead)?;
-                    world.act(&Act::Ask { node: 0, ask: Ask::Standby { which: Which::All } });
+                    world.act(&SimAction::Ask { node: 0, ask: ClusterRequest::Standby { which: GroupSelection::All } });
                     world.run(dead / 2)?;
-                    world.act(&Act::PowerCut { node: 0, back_ms: None });
+                    world.act(&SimAction::PowerCut { node: 0, back_ms: None });
                     world.run(2 * dead)?;
                 }
-                if self.what == What::Failback {
+                if self.what == ScopeTransition::Failback {
                     world.boot(0);
                     let before = world.stops;
                     while world.stops == before && world.now < 3600 * SECOND {
@@ -129,17 +131,17 @@ impl Situation {
                     }
                 }
             }
-            What::Heal => {
-                world.act(&Act::Trouble { trouble: Trouble::Alone { node: 0 }, ms: None });
+            ScopeTransition::Heal => {
+                world.act(&SimAction::Fault { trouble: LastingFault::Alone { node: 0 }, ms: None });
                 world.run(3 * dead)?;
             }
-            What::Thaw => {
-                world.act(&Act::Pause { node: 0, ms: nanos(world.plan.timing().deadtime()) * 3 / MS });
+            ScopeTransition::Thaw => {
+                world.act(&SimAction::Pause { node: 0, ms: nanos(world.plan.timing().deadtime()) * 3 / MS });
                 world.run(3 * dead - MS)?;
             }
-            What::StandbyIntoFailure => {
-                let trouble = Trouble::Agent { misdeed: Misdeed::StartFails, node: 1, group: 0 };
-                world.act(&Act::Trouble { trouble, ms: None });
+            ScopeTransition::StandbyIntoFailure => {
+                let trouble = LastingFault::Agent { misdeed: SimAgentFault::StartFails, node: 1, group: 0 };
+                world.act(&SimAction::Fault { trouble, ms: None });
             }
             _ => {}
         }
@@ -147,36 +149,40 @@ impl Situation {
     }
 
     /// Triggers the transition.
-    pub(crate) fn happen(self, world: &mut World) {
+    pub(crate) fn trigger(self, world: &mut SimWorld) {
         let last = self.nodes - 1;
-        let ask = |node, ask| Act::Ask { node, ask };
+        let ask = |node, ask| SimAction::Ask { node, ask };
         match self.what {
-            What::ColdStart => (0..self.nodes).for_each(|node| world.boot(node)),
-            What::Join => world.boot(last),
-            What::Return => world.boot(0),
-            What::Failback | What::Thaw => {}
-            What::Standby | What::StandbyIntoFailure => {
-                world.act(&ask(0, Ask::Standby { which: Which::All }));
+            ScopeTransition::ColdStart => (0..self.nodes).for_each(|node| world.boot(node)),
+            ScopeTransition::Join => world.boot(last),
+            ScopeTransition::Return => world.boot(0),
+            ScopeTransition::Failback | ScopeTransition::Thaw => {}
+            ScopeTransition::Standby | ScopeTransition::StandbyIntoFailure => {
+                world.act(&ask(0, ClusterRequest::Standby { which: GroupSelection::All }));
             }
-            What::Takeover => world.act(&ask(1, Ask::Takeover { which: Which::All })),
-            What::Heal => {
-                world.act(&Act::Mend);
+            ScopeTransition::Takeover => world.act(&ask(1, ClusterRequest::Takeover { which: GroupSelection::All })),
+            ScopeTransition::Heal => {
+                world.act(&SimAction::Repair);
             }
-            What::Shutdown => world.act(&ask(0, Ask::Shutdown)),
-            What::HandsKilled => world.act(&Act::KillHands { node: 0 }),
-            What::HeartKilled => world.act(&Act::KillHeart { node: 0 }),
-            What::Unplug => {
-                let trouble = Trouble::Carrier { node: 0, link: 0 };
-                world.act(&Act::Trouble { trouble, ms: None });
+            ScopeTransition::Shutdown => world.act(&ask(0, ClusterRequest::Shutdown)),
+            ScopeTransition::HandsKilled => world.act(&SimAction::KillHands { node: 0 }),
+            ScopeTransition::HeartKilled => world.act(&SimAction::KillHeart { node: 0 }),
+            ScopeTransition::Unplug => {
+                let trouble = LastingFault::Carrier { node: 0, link: 0 };
+                world.act(&SimAction::Fault { trouble, ms: None });
             }
         }
     }
 
-    fn world(self, told: bool) -> World {
+    fn world(self, told: bool) -> SimWorld {
         let names: Vec<NodeName> =
             ["ada", "bob", "cyd"].iter().take(self.nodes).filter_map(|n| NodeName::new(n).ok()).collect();
-        let links = vec![(LinkName("eth0".into()), Medium::Lan), (LinkName("eth1".into()), Medium::Lan)];
+        let links = vec![(LinkName("eth0".into()), SimLinkKind::Lan), (LinkName("eth1".into()), SimLinkKind::Lan)];
         let timing = timing_of([200, 600, 1000, 2000]);
-        World::new(Plan::alike(&names, links, timing, self.failback, &groups_of(&names, self.groups)), 1, told)
+        SimWorld::new(
+            ClusterPlan::uniform(&names, links, timing, self.failback, &groups_of(&names, self.groups)),
+            1,
+            told,
+        )
     }
 }

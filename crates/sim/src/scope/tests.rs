@@ -1,7 +1,7 @@
 //! Checks the set-up of situations, and a sample of their cases. `make sim` runs more.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::situation::What;
+use super::situation::ScopeTransition;
 use super::*;
 use systole_core::Failback;
 
@@ -10,7 +10,7 @@ const STRIDE: usize = 397;
 
 #[test]
 fn a_part_of_all_cases_breaks_no_rule() {
-    for situation in Situation::all() {
+    for situation in ScopeSituation::all() {
         let (count, broken) = explore(situation, STRIDE).unwrap();
         assert!(count > 20, "{count} cases of {situation:?}");
         assert!(broken.is_none(), "{situation:?}: {broken:?}");
@@ -19,13 +19,13 @@ fn a_part_of_all_cases_breaks_no_rule() {
 
 #[test]
 fn situations_are_what_they_are_called() {
-    let of = |what, failback| Situation { what, failback, nodes: 2, groups: 1 };
-    let holds = |world: &World| [world.nodes[0].resources[0].holds, world.nodes[1].resources[0].holds];
-    assert_eq!(holds(&of(What::Heal, Failback::Off).begin(false).unwrap()), [true, true]);
-    let thaw = of(What::Thaw, Failback::Off).begin(false).unwrap();
+    let of = |what, failback| ScopeSituation { what, failback, nodes: 2, groups: 1 };
+    let holds = |world: &SimWorld| [world.nodes[0].resources[0].holds, world.nodes[1].resources[0].holds];
+    assert_eq!(holds(&of(ScopeTransition::Heal, Failback::Off).begin(false).unwrap()), [true, true]);
+    let thaw = of(ScopeTransition::Thaw, Failback::Off).begin(false).unwrap();
     assert_eq!(holds(&thaw), [false, true], "its address has expired");
-    assert_ne!(thaw.nodes[0].resources[0].found, systole_core::Condition::Stopped, "its service still runs");
-    let mut world = of(What::Failback, Failback::On).begin(false).unwrap();
+    assert_ne!(thaw.nodes[0].resources[0].found, systole_core::GroupCondition::Stopped, "its service still runs");
+    let mut world = of(ScopeTransition::Failback, Failback::On).begin(false).unwrap();
     assert_eq!(holds(&world), [false, true]);
     let stops = world.stops;
     world.run(5_000_000).unwrap();
@@ -34,7 +34,7 @@ fn situations_are_what_they_are_called() {
 
 #[test]
 fn a_frame_that_is_lost_does_not_arrive() {
-    let situation = Situation { what: What::Standby, failback: Failback::Off, nodes: 2, groups: 1 };
-    let told = |bits| tell(situation, Case::Losses(bits)).unwrap();
+    let situation = ScopeSituation { what: ScopeTransition::Standby, failback: Failback::Off, nodes: 2, groups: 1 };
+    let told = |bits| trace(situation, ScopeCase::Losses(bits)).unwrap();
     assert_ne!(told(0)[1..], told(0xfff)[1..]);
 }

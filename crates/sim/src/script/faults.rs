@@ -1,51 +1,55 @@
 //! Maps each lasting fault to the kind under which it is counted.
 
-use super::{Misdeed, Trouble};
-use crate::fault::Fault;
+use super::{LastingFault, SimAgentFault};
+use crate::fault::SimFaultKind;
 
-impl Trouble {
-    pub(super) fn fault(&self) -> Fault {
+impl LastingFault {
+    pub(super) fn fault(&self) -> SimFaultKind {
         match self {
-            Trouble::Loss { .. } => Fault::Loss,
-            Trouble::Duplicate { .. } => Fault::Duplicate,
-            Trouble::Corrupt { .. } => Fault::Corrupt,
-            Trouble::Noise { .. } => Fault::SerialNoise,
-            Trouble::Delay { .. } => Fault::Delay,
-            Trouble::Silent { .. } => Fault::Burst,
-            Trouble::Alone { .. } => Fault::Partition,
-            Trouble::Filtered { .. } | Trouble::FilteredTo { .. } => Fault::Filter,
-            Trouble::OneWay { .. } | Trouble::OneWayOn { .. } => Fault::OneWay,
-            Trouble::Pair { .. } => Fault::Partial,
-            Trouble::Carrier { .. } => Fault::Carrier,
-            Trouble::Port { .. } => Fault::Port,
-            Trouble::Witness(_) | Trouble::Fence { .. } => Fault::Witness,
-            Trouble::Router => Fault::Router,
-            Trouble::Agent { misdeed: Misdeed::StartFails, .. } => Fault::StartFails,
-            Trouble::Agent { misdeed: Misdeed::StopFails, .. } => Fault::StopFails,
-            Trouble::Agent { misdeed: Misdeed::Hangs, .. } => Fault::Hang,
-            Trouble::Agent { misdeed: Misdeed::Slow, .. } => Fault::Slow,
-            Trouble::Agent { misdeed: Misdeed::StartLies, .. } => Fault::StartLies,
-            Trouble::Agent { misdeed: Misdeed::StatusLies | Misdeed::Stray, .. } => Fault::StatusLies,
-            Trouble::Tail { .. } => Fault::Tail,
-            Trouble::Reorder { .. } => Fault::Reorder,
-            Trouble::Bursts { .. } => Fault::Bursts,
-            Trouble::Flapping { .. } => Fault::Flapping,
-            Trouble::Leaderless { .. } => Fault::Leaderless,
-            Trouble::Mute { .. } => Fault::Mute,
-            Trouble::Unanswered { .. } => Fault::Unanswered,
-            Trouble::Starved { .. } => Fault::Starved,
-            Trouble::Flood { .. } => Fault::Flood,
-            Trouble::Clone { .. } => Fault::Clone,
-            Trouble::OutOfMemory { .. } => Fault::OutOfMemory,
-            Trouble::ForkFails { .. } => Fault::ForkFails,
-            Trouble::DiskFull { .. } => Fault::DiskFull,
-            Trouble::DiskUnreadable { .. } => Fault::DiskUnreadable,
-            Trouble::DiskHangs { .. } => Fault::DiskHangs,
-            Trouble::WrongKey { .. } => Fault::WrongKey,
-            Trouble::Agent { misdeed: Misdeed::Dies, .. } => Fault::Dies,
-            Trouble::Agent { misdeed: Misdeed::ServiceDies, .. } => Fault::ServiceDies,
-            Trouble::Agent { misdeed: Misdeed::ServiceHangs | Misdeed::PortRefuses, .. } => Fault::ServiceHangs,
-            Trouble::Agent { misdeed: Misdeed::Unreachable, .. } => Fault::Port,
+            LastingFault::Loss { .. } => SimFaultKind::Loss,
+            LastingFault::Duplicate { .. } => SimFaultKind::Duplicate,
+            LastingFault::Corrupt { .. } => SimFaultKind::Corrupt,
+            LastingFault::Noise { .. } => SimFaultKind::SerialNoise,
+            LastingFault::Delay { .. } => SimFaultKind::Delay,
+            LastingFault::Silent { .. } => SimFaultKind::Burst,
+            LastingFault::Alone { .. } => SimFaultKind::Partition,
+            LastingFault::Filtered { .. } | LastingFault::FilteredTo { .. } => SimFaultKind::Filter,
+            LastingFault::OneWay { .. } | LastingFault::OneWayOn { .. } => SimFaultKind::OneWay,
+            LastingFault::Pair { .. } => SimFaultKind::Partial,
+            LastingFault::Carrier { .. } => SimFaultKind::Carrier,
+            LastingFault::Port { .. } => SimFaultKind::Port,
+            LastingFault::Witness(_) | LastingFault::Fence { .. } => SimFaultKind::Witness,
+            LastingFault::Router => SimFaultKind::Router,
+            LastingFault::Agent { misdeed: SimAgentFault::StartFails, .. } => SimFaultKind::StartFails,
+            LastingFault::Agent { misdeed: SimAgentFault::StopFails, .. } => SimFaultKind::StopFails,
+            LastingFault::Agent { misdeed: SimAgentFault::Hangs, .. } => SimFaultKind::Hang,
+            LastingFault::Agent { misdeed: SimAgentFault::Slow, .. } => SimFaultKind::Slow,
+            LastingFault::Agent { misdeed: SimAgentFault::StartLies, .. } => SimFaultKind::StartLies,
+            LastingFault::Agent { misdeed: SimAgentFault::StatusLies | SimAgentFault::Stray, .. } => {
+                SimFaultKind::StatusLies
+            }
+            LastingFault::Tail { .. } => SimFaultKind::Tail,
+            LastingFault::Reorder { .. } => SimFaultKind::Reorder,
+            LastingFault::Bursts { .. } => SimFaultKind::Bursts,
+            LastingFault::Flapping { .. } => SimFaultKind::Flapping,
+            LastingFault::Leaderless { .. } => SimFaultKind::Leaderless,
+            LastingFault::Mute { .. } => SimFaultKind::Mute,
+            LastingFault::Unanswered { .. } => SimFaultKind::Unanswered,
+            LastingFault::Starved { .. } => SimFaultKind::Starved,
+            LastingFault::Flood { .. } => SimFaultKind::Flood,
+            LastingFault::Clone { .. } => SimFaultKind::Clone,
+            LastingFault::OutOfMemory { .. } => SimFaultKind::OutOfMemory,
+            LastingFault::ForkFails { .. } => SimFaultKind::ForkFails,
+            LastingFault::DiskFull { .. } => SimFaultKind::DiskFull,
+            LastingFault::DiskUnreadable { .. } => SimFaultKind::DiskUnreadable,
+            LastingFault::DiskHangs { .. } => SimFaultKind::DiskHangs,
+            LastingFault::WrongKey { .. } => SimFaultKind::WrongKey,
+            LastingFault::Agent { misdeed: SimAgentFault::Dies, .. } => SimFaultKind::Dies,
+            LastingFault::Agent { misdeed: SimAgentFault::ServiceDies, .. } => SimFaultKind::ServiceDies,
+            LastingFault::Agent { misdeed: SimAgentFault::ServiceHangs | SimAgentFault::PortRefuses, .. } => {
+                SimFaultKind::ServiceHangs
+            }
+            LastingFault::Agent { misdeed: SimAgentFault::Unreachable, .. } => SimFaultKind::Port,
         }
     }
 }

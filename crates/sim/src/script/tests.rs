@@ -2,28 +2,28 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::misfortune::draw;
-use crate::random::Random;
+use crate::misfortune::generate_script;
+use crate::random::SeededRandom;
 
 #[test]
-fn what_seeds_draw_is_written_and_read_again() {
+fn generated_scripts_round_trip_through_text() {
     for seed in 0..200 {
-        let script = draw(seed);
-        let text = words(&script.acts, &script.plan);
+        let script = generate_script(seed);
+        let text = format_actions(&script.acts, &script.plan);
         assert_eq!(read(&text, &script.plan).unwrap(), script.acts, "{text}");
     }
 }
 
 #[test]
 fn times_may_be_relative_and_comments_are_passed_over() {
-    let plan = Plan::drawn(&mut Random::new(1));
+    let plan = ClusterPlan::random(&mut SeededRandom::new(1));
     let acts = read("# a story\n\n1 boot ada\n+0.5 boot bob # the other one\n", &plan).unwrap();
     assert_eq!(acts.iter().map(|step| step.at_ms).collect::<Vec<_>>(), [1000, 1500]);
 }
 
 #[test]
-fn a_line_that_is_no_act_is_named() {
-    let plan = Plan::drawn(&mut Random::new(1));
+fn invalid_line_is_reported_with_its_number() {
+    let plan = ClusterPlan::random(&mut SeededRandom::new(1));
     for (text, said) in [
         ("1 boot zoe", "line 1: unknown node `zoe`"),
         ("1 boot ada\n0 boot bob", "line 2: time 0 is earlier than that of the previous line"),

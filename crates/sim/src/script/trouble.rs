@@ -2,7 +2,7 @@
 
 /// A fault with a start and an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum LastingFault {
     /// All links lose frames.
     Loss { per_mille: u64 },
     /// LANs deliver some frames twice.
@@ -34,7 +34,7 @@ pub enum Trouble {
     /// The router answers nobody.
     Router,
     /// A group's agent or service is faulty on one node.
-    Agent { misdeed: Misdeed, node: usize, group: usize },
+    Agent { misdeed: SimAgentFault, node: usize, group: usize },
     /// Some frames come very much later than others.
     Tail { per_mille: u64 },
     /// Some frames arrive one to three keepalives late.
@@ -66,16 +66,16 @@ pub enum Trouble {
     /// Writes hang, and the daemon cannot start.
     DiskHangs { node: usize },
     /// The witness is faulty.
-    Witness(Ailment),
+    Witness(SimWitnessFault),
     /// The fence of that node is broken.
-    Fence { node: usize, fault: FenceFault },
+    Fence { node: usize, fault: SimFenceFault },
     /// The node's key differs from that of its peers.
     WrongKey { node: usize },
 }
 
 /// A fault of the witness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ailment {
+pub enum SimWitnessFault {
     /// No node reaches the witness.
     Down,
     /// One node does not reach it.
@@ -87,7 +87,7 @@ pub enum Ailment {
     /// The witness's disk is full.
     Full,
     /// The store lets both nodes create the same entry.
-    Agreeable,
+    NotAtomic,
     /// The second node works on a copy of the store, as behind a caching mount.
     Cached,
     /// The store is backed up when the fault starts, and restored when it ends.
@@ -100,7 +100,7 @@ pub enum Ailment {
 
 /// A fault of a fence device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FenceFault {
+pub enum SimFenceFault {
     /// The device does not answer.
     Down,
     /// The device switches a machine outside the cluster, and has failed `systole fence test` for that.
@@ -109,7 +109,7 @@ pub enum FenceFault {
 
 /// A fault of an agent or its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Misdeed {
+pub enum SimAgentFault {
     /// Every start fails.
     StartFails,
     /// Every stop fails.

@@ -1,15 +1,15 @@
 //! Prints a shrunk script as the files of a scenario.
 
-use super::Shrunk;
-use crate::network::Medium;
-use crate::plan::Plan;
-use crate::script::{Ending, words};
+use super::ShrunkScript;
+use crate::network::SimLinkKind;
+use crate::plan::ClusterPlan;
+use crate::script::{ScriptEnding, format_actions};
 use std::fmt::Write as _;
-use systole_core::{Failback, ThirdVoice};
+use systole_core::{Failback, ThirdVoter};
 
 /// Renders `ha.cf`, `haresources` and `story.txt`. Scenarios have no service manager, so the story may need extra
 /// `boot` lines.
-pub fn paste(shrunk: &Shrunk) -> String {
+pub fn paste(shrunk: &ShrunkScript) -> String {
     let plan = &shrunk.script.plan;
     let mut text = String::from("as a scenario (add a `boot` line for each daemon that must restart):\n");
     let _ = write!(text, "--- ha.cf\n{}--- haresources\n{}", ha_cf(plan), haresources(plan));
@@ -19,15 +19,15 @@ pub fn paste(shrunk: &Shrunk) -> String {
         let (sign, thousandths) = (if *error < 0 { '-' } else { '+' }, error.abs() / 10_000);
         let _ = writeln!(text, "clock {} {sign}{}.{:03}%", plan.name(node), thousandths / 1000, thousandths % 1000);
     }
-    text.push_str(&words(&shrunk.script.acts, plan));
+    text.push_str(&format_actions(&shrunk.script.acts, plan));
     match shrunk.script.ending {
-        Ending::After { ms } => drop(writeln!(text, "end +{}", ms.div_ceil(1000))),
-        Ending::Mended => text.push_str("end repaired\n"),
+        ScriptEnding::After { ms } => drop(writeln!(text, "end +{}", ms.div_ceil(1000))),
+        ScriptEnding::Repaired => text.push_str("end repaired\n"),
     }
     text
 }
 
-fn ha_cf(plan: &Plan) -> String {
+fn ha_cf(plan: &ClusterPlan) -> String {
     let timing = plan.timing();
     let mut text = String::new();
     for (word, span) in [
@@ -40,8 +40,8 @@ fn ha_cf(plan: &Plan) -> String {
     }
     for (link, medium) in &plan.links {
         match medium {
-            Medium::Lan => drop(writeln!(text, "bcast {}", link.0)),
-            Medium::Serial { baud } => drop(writeln!(text, "baud {baud}\nserial {}", link.0)),
+            SimLinkKind::Lan => drop(writeln!(text, "bcast {}", link.0)),
+            SimLinkKind::Serial { baud } => drop(writeln!(text, "baud {baud}\nserial {}", link.0)),
         }
     }
     let failback = match plan.settings.first().map(|s| s.failback) {
@@ -52,9 +52,9 @@ fn ha_cf(plan: &Plan) -> String {
     let names: Vec<&str> = plan.settings.iter().map(|s| s.me.as_str()).collect();
     let _ = writeln!(text, "auto_failback {failback}\nnode {}", names.join(" "));
     match plan.third() {
-        Some(ThirdVoice::Machine(name)) => drop(writeln!(text, "#@ witness {name}")),
-        Some(ThirdVoice::Folder { name, .. }) => drop(writeln!(text, "#@ witness {name}")),
-        Some(ThirdVoice::Node) | None => {}
+        Some(ThirdVoter::Daemon(name)) => drop(writeln!(text, "#@ witness {name}")),
+        Some(ThirdVoter::Store { name, .. }) => drop(writeln!(text, "#@ witness {name}")),
+        Some(ThirdVoter::Node) | None => {}
     }
     if let Some(first) = plan.settings.first().filter(|_| !plan.hosts().is_empty()) {
         let hosts: Vec<&str> = plan.hosts().iter().map(systole_core::NodeName::as_str).collect();
@@ -63,7 +63,7 @@ fn ha_cf(plan: &Plan) -> String {
     text
 }
 
-fn haresources(plan: &Plan) -> String {
+fn haresources(plan: &ClusterPlan) -> String {
     let mut text = String::new();
     for group in plan.groups() {
         let home = group.home().map_or("", |home| home.as_str());

@@ -1,21 +1,21 @@
 //! The events that can be scheduled. See passing.rs for their dispatch.
 
-use crate::acting::Kept;
-use crate::acting::fence::Shot;
-use crate::acting::witness::Errand;
-use crate::asking::Round;
-use crate::parcel::Parcel;
-use crate::script::Trouble;
+use crate::acting::PendingWrite;
+use crate::acting::fence::SimFenceRequest;
+use crate::acting::witness::WitnessTraffic;
+use crate::asking::ArpRound;
+use crate::parcel::InFlightFrame;
+use crate::script::LastingFault;
 use systole_core::JobId;
 
 /// A scheduled event.
 #[derive(Debug, Clone)]
-pub(crate) enum Happening {
+pub(crate) enum ScheduledEvent {
     Arrive {
         from: usize,
         to: usize,
         link: usize,
-        parcel: Parcel,
+        parcel: InFlightFrame,
     },
     JobEnds {
         node: usize,
@@ -37,11 +37,11 @@ pub(crate) enum Happening {
         life: u64,
     },
     Ends {
-        trouble: Trouble,
+        trouble: LastingFault,
         era: u64,
     },
     /// The next ARP probe of a round is sent, or the round ends.
-    Asks(Round),
+    ArpProbe(ArpRound),
     /// The addresses whose lifetime ends at `until`, on the node's clock, expire.
     Expires {
         node: usize,
@@ -55,25 +55,25 @@ pub(crate) enum Happening {
         answered: bool,
     },
     /// A round of neighbour probes ends.
-    Looks {
+    NeighbourProbe {
         node: usize,
         hands_life: u64,
         id: u64,
     },
     /// A host probe is sent, answered, or times out.
-    Pulse {
+    HostProbe {
         node: usize,
         other: usize,
     },
     /// A message to or from the witness arrives.
     Witness {
         node: usize,
-        traffic: Box<Errand>,
+        traffic: Box<WitnessTraffic>,
     },
     /// Primaries commit a write, and replica scripts run.
-    Copies,
+    Replication,
     /// A request to a fence device completes.
-    Fence(Shot),
+    Fence(SimFenceRequest),
     Turn {
         id: u64,
     },
@@ -84,7 +84,7 @@ pub(crate) enum Happening {
         choice: u64,
     },
     /// A node runs its leader checks.
-    Page {
+    LeaderCheck {
         node: usize,
         hands_life: u64,
     },
@@ -93,10 +93,10 @@ pub(crate) enum Happening {
         node: usize,
         life: u64,
     },
-    Kept {
+    WriteEnds {
         node: usize,
         hands_life: u64,
-        kept: Kept,
+        kept: PendingWrite,
     },
     Replayed {
         to: usize,
@@ -108,14 +108,14 @@ pub(crate) enum Happening {
         job: JobId,
     },
     /// The hands process detects a crashed or hung service.
-    Seen {
+    FailureDetected {
         node: usize,
         hands_life: u64,
         group: usize,
         down: u64,
     },
     /// The deadline for the core's reaction to a failed service passes.
-    SeenTo {
+    ReactionDeadline {
         node: usize,
         hands_life: u64,
         group: usize,

@@ -9,10 +9,10 @@ mod pending;
 mod snapshot;
 
 use crate::clock::{MS, SECOND};
-use crate::network::Medium;
-use crate::world::{Happening, World};
+use crate::network::SimLinkKind;
+use crate::world::{ScheduledEvent, SimWorld};
 use jump::Baseline;
-use systole_core::{Beat, Body, Input, Message, Output, Question, Reply};
+use systole_core::{Beat, Input, Message, MessageBody, NetworkRequest, NetworkResponse, Output};
 
 /// The longest delay of a frame on a network in good condition.
 const LAN_LATENCY: u64 = MS;
@@ -62,16 +62,16 @@ impl IdleTracker {
     }
 
     /// Polls are routine. If one finds anything new, its input to the core is the change.
-    pub(crate) fn note_happening(&mut self, happening: &Happening, now: u64) {
+    pub(crate) fn note_happening(&mut self, happening: &ScheduledEvent, now: u64) {
         match happening {
-            Happening::Arrive { .. }
-            | Happening::Witness { .. }
-            | Happening::Pings { .. }
-            | Happening::Pulse { .. }
-            | Happening::Looks { .. }
-            | Happening::Page { .. }
-            | Happening::Asks(_) => {}
-            Happening::Copies => self.replication_rounds += 1,
+            ScheduledEvent::Arrive { .. }
+            | ScheduledEvent::Witness { .. }
+            | ScheduledEvent::Pings { .. }
+            | ScheduledEvent::HostProbe { .. }
+            | ScheduledEvent::NeighbourProbe { .. }
+            | ScheduledEvent::LeaderCheck { .. }
+            | ScheduledEvent::ArpProbe(_) => {}
+            ScheduledEvent::Replication => self.replication_rounds += 1,
             _ => self.note_change(now),
         }
     }
@@ -80,10 +80,10 @@ impl IdleTracker {
         self.inputs += 1;
         match input {
             Input::Tick
-            | Input::Heard { .. }
+            | Input::Received { .. }
             | Input::Pinged { .. }
             | Input::Unreachable { .. }
-            | Input::Reply(Reply::Probed { .. }) => {}
+            | Input::Reply(NetworkResponse::Probed { .. }) => {}
             _ => self.note_change(now),
         }
     }
@@ -91,10 +91,10 @@ impl IdleTracker {
     /// `before`: the previous message of the same node.
     pub(crate) fn note_output(&mut self, output: &Output, before: Option<&Message>, now: u64) {
         match output {
-            Output::Say(message) if before.is_some_and(|before| repeats(message, before)) => {}
+            Output::Send(message) if before.is_some_and(|before| repeats(message, before)) => {}
             // If this was the timer, the result of the probe decides whether anything has changed.
-            Output::Question(Question::Probe { .. }) => self.timer_pending = false,
-            Output::RememberGaps { .. } => {}
+            Output::Question(NetworkRequest::Probe { .. }) => self.timer_pending = false,
+            Output::PersistGaps { .. } => {}
             _ => self.note_change(now),
         }
     }
@@ -113,28 +113,40 @@ impl IdleTracker {
 /// Are both messages heartbeats that differ in sequence numbers only?
 fn repeats(message: &Message, before: &Message) -> bool {
     let (Some(new), Some(old)) = (beat_of(message), beat_of(before)) else { return false };
-    let Beat { leaving, pings, back_within_ms, waits, outlook, maintenance, vote, copies, hears, claims, .. } = new;
-    (claims, vote, outlook, copies) == (&old.claims, &old.vote, &old.outlook, &old.copies)
+    let Beat {
+        leaving,
+        pings,
+        back_within_ms,
+        waits,
+        neighbours: outlook,
+        maintenance,
+        vote,
+        copies,
+        acks: hears,
+        claims,
+        ..
+    } = new;
+    (claims, vote, outlook, copies) == (&old.claims, &old.vote, &old.neighbours, &old.copies)
         && new.replicas == old.replicas
         && (leaving, pings, waits) == (&old.leaving, &old.pings, &old.waits)
         && (back_within_ms, maintenance) == (&old.back_within_ms, &old.maintenance)
-        && hears.iter().map(|peer| peer.generation).eq(old.hears.iter().map(|peer| peer.generation))
+        && hears.iter().map(|peer| peer.generation).eq(old.acks.iter().map(|peer| peer.generation))
 }
 
 fn beat_of(message: &Message) -> Option<&Beat> {
     match &message.body {
-        Body::Status { beat, .. } => beat.as_deref(),
+        MessageBody::Status { beat, .. } => beat.as_deref(),
         _ => None,
     }
 }
 
-impl World {
+impl SimWorld {
     /// The time in which a heartbeat is sent, and any answer to it has arrived.
     fn round_trip(&self) -> u64 {
         let longest = self.lengths.iter().map(|(_, bytes)| *bytes as u64).max().unwrap_or(0);
-        let latency = |medium: Medium| match medium {
-            Medium::Lan => LAN_LATENCY,
-            Medium::Serial { baud } => crate::serial::QUEUE + longest * 10 * SECOND / baud,
+        let latency = |medium: SimLinkKind| match medium {
+            SimLinkKind::Lan => LAN_LATENCY,
+            SimLinkKind::Serial { baud } => crate::serial::QUEUE + longest * 10 * SECOND / baud,
         };
         self.keepalive_ns() + 2 * self.links.iter().map(|(_, medium)| latency(*medium)).fold(LAN_LATENCY, u64::max)
     }

@@ -30,15 +30,15 @@ pub(crate) fn gratuitous_arp(mac: [u8; 6], ip: Ipv4Addr, operation: u8) -> Vec<u
 
 /// A marker in the otherwise unused target hardware address of an ARP request. It tells other Systole nodes that the
 /// sender is about to take the address.
-pub(crate) const TAKES: [u8; 6] = *b"\x02SYSTO";
+pub(crate) const TAKEOVER_MARKER: [u8; 6] = *b"\x02SYSTO";
 
 /// Builds an ARP request for `ip`. A source of 0.0.0.0 signals the intent to take the address (RFC 5227, 2.1.1);
 /// `takes` signals it with any source.
-pub(crate) fn arp_question(mac: [u8; 6], from: Ipv4Addr, ip: Ipv4Addr, takes: bool) -> Vec<u8> {
+pub(crate) fn arp_request(mac: [u8; 6], from: Ipv4Addr, ip: Ipv4Addr, takes: bool) -> Vec<u8> {
     let mut frame = Vec::with_capacity(42);
     arp_head(&mut frame, mac, ARP_REQUEST);
     frame.extend(from.octets());
-    frame.extend(if takes && !from.is_unspecified() { TAKES } else { [0; 6] });
+    frame.extend(if takes && !from.is_unspecified() { TAKEOVER_MARKER } else { [0; 6] });
     frame.extend(ip.octets());
     frame
 }
@@ -60,11 +60,11 @@ pub(crate) fn solicitation(mac: [u8; 6], from: Ipv6Addr, ip: Ipv6Addr) -> Vec<u8
         icmp.extend(mac);
     }
     let [.., x, y, z] = ip.octets();
-    ipv6(mac, [0x33, 0x33, 0xff, x, y, z], (from, asked_at(ip)), icmp)
+    ipv6(mac, [0x33, 0x33, 0xff, x, y, z], (from, solicited_node_address(ip)), icmp)
 }
 
 /// The solicited-node multicast address of `ip` (RFC 4291, 2.7.1).
-pub(crate) fn asked_at(ip: Ipv6Addr) -> Ipv6Addr {
+pub(crate) fn solicited_node_address(ip: Ipv6Addr) -> Ipv6Addr {
     let [.., x, y, z] = ip.octets();
     Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | u16::from(x), u16::from_be_bytes([y, z]))
 }

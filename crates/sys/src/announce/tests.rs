@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::testing::{Machine, cable, in_private_network, ip, wait_for};
+use crate::testing::{NamespaceHost, cable, in_private_network, ip, wait_for};
 use etherparse::{ArpOperation, Icmpv6Type, LinkSlice, NetSlice, SlicedPacket, TransportSlice};
 use socket2::Protocol;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -58,7 +58,7 @@ fn an_advertisement_has_a_good_checksum_and_overrides() {
 
 /// Repeats `say` until the host's neighbour table maps `address` to `wanted`. An interface ignores IPv6 for a moment
 /// after its link comes up.
-fn learns(machine: &Machine, address: &'static str, wanted: &str, say: impl Fn()) {
+fn learns(machine: &NamespaceHost, address: &'static str, wanted: &str, say: impl Fn()) {
     let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
     wait_for(&nothing, || {
         say();
@@ -71,7 +71,7 @@ fn learns(machine: &Machine, address: &'static str, wanted: &str, say: impl Fn()
 }
 
 #[test]
-fn neighbours_change_their_mind() {
+fn announcement_updates_neighbour_tables() {
     in_private_network(|| {
         let right = cable();
         ip(&format!("link set left address {}", "02:00:00:00:00:07"));

@@ -8,7 +8,7 @@ const THERE: Ipv4Addr = Ipv4Addr::new(10, 9, 0, 2);
 const ID: u16 = 0x1234;
 
 /// Waits for a reply, and returns its sender, sequence number and payload.
-fn next(echo: &mut Echo) -> (Ipv4Addr, u16, Vec<u8>) {
+fn next(echo: &mut EchoSocket) -> (Ipv4Addr, u16, Vec<u8>) {
     let fd = echo.as_fd().try_clone_to_owned().unwrap();
     wait_for(&fd, || echo.receive().unwrap().map(|r| (r.from, r.sequence, r.payload.to_vec())))
 }
@@ -31,7 +31,7 @@ fn message(kind: u8, id: u16, sequence: u16, payload: &[u8]) -> Vec<u8> {
 fn a_host_answers_with_what_it_was_sent() {
     in_private_network(|| {
         let _right = cable();
-        let mut echo = Echo::open(ID).unwrap();
+        let mut echo = EchoSocket::open(ID).unwrap();
         assert!(echo.receive().unwrap().is_none(), "nothing was asked");
         for (sequence, payload) in [(0, &b"even"[..]), (1, b"odd"), (u16::MAX, &[7; PAYLOAD_MAX])] {
             assert!(echo.send(THERE, sequence, payload).unwrap());
@@ -47,8 +47,8 @@ fn a_host_answers_with_what_it_was_sent() {
 fn only_whole_answers_with_our_id_are_heard() {
     in_private_network(|| {
         let right = cable();
-        let mut echo = Echo::open(ID).unwrap();
-        let mut other = Echo::open(ID + 1).unwrap();
+        let mut echo = EchoSocket::open(ID).unwrap();
+        let mut other = EchoSocket::open(ID + 1).unwrap();
         assert!(other.send(THERE, 5, b"of another").unwrap());
         assert_eq!(next(&mut other).2, b"of another");
         let mut damaged = message(ECHO_REPLY, ID, 6, b"damaged");
@@ -73,8 +73,8 @@ fn only_whole_answers_with_our_id_are_heard() {
 fn foreign_answers_do_not_even_wake_us() {
     in_private_network(|| {
         let _right = cable();
-        let echo = Echo::open(ID).unwrap();
-        let mut other = Echo::open(ID + 1).unwrap();
+        let echo = EchoSocket::open(ID).unwrap();
+        let mut other = EchoSocket::open(ID + 1).unwrap();
         assert!(other.send(THERE, 5, b"of another").unwrap());
         next(&mut other);
         let mut fds = [crate::wait::PollFd::new(&echo, crate::wait::PollFlags::IN)];
@@ -85,7 +85,7 @@ fn foreign_answers_do_not_even_wake_us() {
 #[test]
 fn a_host_that_cannot_be_reached_is_an_error_and_the_socket_lives() {
     in_private_network(|| {
-        let mut echo = Echo::open(ID).unwrap();
+        let mut echo = EchoSocket::open(ID).unwrap();
         let error = echo.send(THERE, 1, b"nowhere").unwrap_err();
         assert_eq!(error.raw_os_error(), Some(libc::ENETUNREACH));
         let right = cable();

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// An address to add or to remove.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
+pub struct InterfaceAddress {
     /// The interface index.
     pub index: u32,
     pub ip: IpAddr,
@@ -22,7 +22,7 @@ pub struct Address {
 
 /// An address that is assigned to an interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AddressOn {
+pub struct AssignedAddress {
     pub index: u32,
     pub ip: IpAddr,
     pub prefix: u8,
@@ -40,11 +40,11 @@ pub struct AddressOn {
     pub valid_s: Option<u32>,
 }
 
-impl AddressOn {
+impl AssignedAddress {
     /// Converts to the form used for adding and removing.
-    pub fn address(&self) -> Address {
-        let &AddressOn { index, ip, prefix, broadcast, .. } = self;
-        Address { index, ip, prefix, label: self.label.clone(), broadcast }
+    pub fn address(&self) -> InterfaceAddress {
+        let &AssignedAddress { index, ip, prefix, broadcast, .. } = self;
+        InterfaceAddress { index, ip, prefix, label: self.label.clone(), broadcast }
     }
 
     /// True when `ip` lies in the network of this address. A host address has no network.
@@ -61,7 +61,7 @@ impl AddressOn {
 
 /// The result of adding an address or a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Added {
+pub enum AddOutcome {
     New,
     /// The entry already existed and is unchanged.
     Already,
@@ -69,24 +69,24 @@ pub enum Added {
 
 /// The result of removing an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Removed {
+pub enum RemoveOutcome {
     Gone,
     /// The address or its interface did not exist.
     WasNotThere,
 }
 
-pub(super) fn added(result: Result<(), Errno>) -> io::Result<Added> {
+pub(super) fn added(result: Result<(), Errno>) -> io::Result<AddOutcome> {
     match result {
-        Ok(()) => Ok(Added::New),
-        Err(Errno::EXIST) => Ok(Added::Already),
+        Ok(()) => Ok(AddOutcome::New),
+        Err(Errno::EXIST) => Ok(AddOutcome::Already),
         Err(e) => Err(e.into()),
     }
 }
 
-pub(super) fn removed(result: Result<(), Errno>) -> io::Result<Removed> {
+pub(super) fn removed(result: Result<(), Errno>) -> io::Result<RemoveOutcome> {
     match result {
-        Ok(()) => Ok(Removed::Gone),
-        Err(Errno::ADDRNOTAVAIL | Errno::NODEV) => Ok(Removed::WasNotThere),
+        Ok(()) => Ok(RemoveOutcome::Gone),
+        Err(Errno::ADDRNOTAVAIL | Errno::NODEV) => Ok(RemoveOutcome::WasNotThere),
         Err(e) => Err(e.into()),
     }
 }
@@ -111,7 +111,7 @@ const F_TENTATIVE: u32 = 0x40;
 const F_NO_PREFIX_ROUTE: u32 = 0x200;
 
 /// Decodes an address message. Returns `None` unless it is IPv4 or IPv6.
-pub(super) fn decode(body: &[u8]) -> Option<AddressOn> {
+pub(super) fn decode(body: &[u8]) -> Option<AssignedAddress> {
     let (header, attributes) = body.split_first_chunk::<HEADER>()?;
     let (mut local, mut address, mut label, mut broadcast, mut valid_s) = (None, None, None, None, None);
     let mut flags = u32::from(header[2]);
@@ -127,7 +127,7 @@ pub(super) fn decode(body: &[u8]) -> Option<AddressOn> {
     });
     let ip = local.or(address)?;
     let has = |flag: u32| flags & flag != 0;
-    Some(AddressOn {
+    Some(AssignedAddress {
         index: word(header, 4),
         ip,
         prefix: header[1],

@@ -1,7 +1,7 @@
 //! Encodes netlink requests for interfaces and addresses, and reads and writes attributes.
 
-use super::address::{self, Address};
-use super::socket::Body;
+use super::address::{self, InterfaceAddress};
+use super::socket::NetlinkRequest;
 use std::net::IpAddr;
 
 pub(super) const NEW_LINK: u16 = 16;
@@ -38,16 +38,16 @@ pub(super) fn all_addresses() -> Vec<u8> {
 }
 
 /// A request to add an address, which expires after `lifetime_s` seconds if that is given.
-pub(super) fn add(address: &Address, lifetime_s: Option<u32>) -> Body {
-    Body { kind: NEW_ADDRESS, flags: F_EXCLUSIVE | F_CREATE, bytes: living(address, lifetime_s) }
+pub(super) fn add(address: &InterfaceAddress, lifetime_s: Option<u32>) -> NetlinkRequest {
+    NetlinkRequest { kind: NEW_ADDRESS, flags: F_EXCLUSIVE | F_CREATE, bytes: with_lifetime(address, lifetime_s) }
 }
 
 /// A request to reset an address's lifetime. The kernel adds the address if it is missing.
-pub(super) fn refresh(address: &Address, lifetime_s: u32) -> Body {
-    Body { kind: NEW_ADDRESS, flags: F_REPLACE | F_CREATE, bytes: living(address, Some(lifetime_s)) }
+pub(super) fn refresh(address: &InterfaceAddress, lifetime_s: u32) -> NetlinkRequest {
+    NetlinkRequest { kind: NEW_ADDRESS, flags: F_REPLACE | F_CREATE, bytes: with_lifetime(address, Some(lifetime_s)) }
 }
 
-fn living(address: &Address, lifetime_s: Option<u32>) -> Vec<u8> {
+fn with_lifetime(address: &InterfaceAddress, lifetime_s: Option<u32>) -> Vec<u8> {
     let valid_s = lifetime_s.unwrap_or(address::FOREVER);
     let (flags, preferred_s) = match address.ip {
         IpAddr::V4(_) => (0, valid_s),
@@ -71,12 +71,12 @@ fn living(address: &Address, lifetime_s: Option<u32>) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn remove(address: &Address) -> Body {
-    Body { kind: DELETE_ADDRESS, flags: 0, bytes: address_message(address, 0) }
+pub(super) fn remove(address: &InterfaceAddress) -> NetlinkRequest {
+    NetlinkRequest { kind: DELETE_ADDRESS, flags: 0, bytes: address_message(address, 0) }
 }
 
 /// struct ifaddrmsg and the address itself.
-fn address_message(address: &Address, flags: u8) -> Vec<u8> {
+fn address_message(address: &InterfaceAddress, flags: u8) -> Vec<u8> {
     let family = if address.ip.is_ipv4() { AF_INET } else { AF_INET6 };
     let mut bytes = vec![family as u8, address.prefix, flags, 0];
     bytes.extend(address.index.to_ne_bytes());
@@ -92,7 +92,7 @@ pub(super) fn octets(ip: IpAddr) -> Vec<u8> {
 }
 
 /// A request to change one of the interface's settings in /proc/sys/net/ipv4/conf.
-pub(super) fn ipv4_setting(index: u32, setting: u16, to: u32) -> Body {
+pub(super) fn ipv4_setting(index: u32, setting: u16, to: u32) -> NetlinkRequest {
     let mut value = Vec::new();
     attribute(&mut value, setting, &to.to_ne_bytes());
     for kind in [IFLA_INET_CONF, AF_INET, IFLA_AF_SPEC] {
@@ -105,7 +105,7 @@ pub(super) fn ipv4_setting(index: u32, setting: u16, to: u32) -> Body {
         place.copy_from_slice(&index.to_ne_bytes());
     }
     bytes.extend(value);
-    Body { kind: SET_LINK, flags: 0, bytes }
+    NetlinkRequest { kind: SET_LINK, flags: 0, bytes }
 }
 
 pub(super) fn attribute(out: &mut Vec<u8>, kind: u16, value: &[u8]) {

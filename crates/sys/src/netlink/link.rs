@@ -19,7 +19,7 @@ pub struct Interface {
     pub broadcast: bool,
     pub loopback: bool,
     /// Whether the interface does no ARP, like `lo`, `dummy0` and `ifb0`.
-    pub mute: bool,
+    pub no_arp: bool,
 }
 
 impl Interface {
@@ -55,7 +55,7 @@ pub(super) fn decode(body: &[u8]) -> Option<Interface> {
         carrier: flags & IFF_LOWER_UP != 0,
         broadcast: flags & IFF_BROADCAST != 0,
         loopback: flags & IFF_LOOPBACK != 0,
-        mute: flags & (IFF_LOOPBACK | IFF_NOARP) != 0,
+        no_arp: flags & (IFF_LOOPBACK | IFF_NOARP) != 0,
     };
     encode::attributes(attributes, |kind, value| match kind {
         IFLA_ADDRESS => interface.mac = value.try_into().ok(),

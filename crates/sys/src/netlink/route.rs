@@ -1,6 +1,6 @@
 //! Local routes, with which this host keeps accepting packets for an address that has been removed from its interface.
 
-use super::socket::{Body, word};
+use super::socket::{NetlinkRequest, word};
 use super::{Netlink, address, encode};
 use rustix::io::Errno;
 use std::io;
@@ -34,8 +34,11 @@ impl Netlink {
     /// # Errors
     /// Returns the kernel's error. An existing route is not an error.
     pub fn add_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
-        let body =
-            Body { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes: local(ip, index, OURS) };
+        let body = NetlinkRequest {
+            kind: NEW_ROUTE,
+            flags: encode::F_EXCLUSIVE | encode::F_CREATE,
+            bytes: local(ip, index, OURS),
+        };
         match self.change_one(body) {
             Ok(()) | Err(Errno::EXIST) => Ok(()),
             Err(error) => Err(error.into()),
@@ -47,7 +50,7 @@ impl Netlink {
     /// # Errors
     /// Returns the kernel's error. A missing route is not an error.
     pub fn remove_local_route(&mut self, ip: IpAddr, index: u32) -> io::Result<()> {
-        match self.change_one(Body { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }) {
+        match self.change_one(NetlinkRequest { kind: DELETE_ROUTE, flags: 0, bytes: local(ip, index, OURS) }) {
             Ok(()) | Err(Errno::SRCH | Errno::NODEV) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -67,11 +70,11 @@ impl Netlink {
 ///
 /// The kernel adds its own route asynchronously, some milliseconds after confirming the address. A client that
 /// connected in between would have to retry a second later.
-pub(super) fn until_the_kernels(ip: IpAddr, index: u32) -> Body {
+pub(super) fn temporary_local_route(ip: IpAddr, index: u32) -> NetlinkRequest {
     let mut bytes = local(ip, index, BRIEF);
     encode::attribute(&mut bytes, RTA_EXPIRES, &1_u32.to_ne_bytes());
     // Replace, because an expired route for this address may still exist.
-    Body { kind: NEW_ROUTE, flags: encode::F_REPLACE | encode::F_CREATE, bytes }
+    NetlinkRequest { kind: NEW_ROUTE, flags: encode::F_REPLACE | encode::F_CREATE, bytes }
 }
 
 /// The first bytes of `struct rtmsg` for one of our local routes.

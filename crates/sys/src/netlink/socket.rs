@@ -27,7 +27,7 @@ const ERRNO_LOWEST: i32 = -4095;
 
 /// A request without its header.
 #[derive(Debug, Clone)]
-pub(super) struct Body {
+pub(super) struct NetlinkRequest {
     pub kind: u16,
     pub flags: u16,
     pub bytes: Vec<u8>,
@@ -35,14 +35,14 @@ pub(super) struct Body {
 
 /// A message from the kernel.
 #[derive(Debug)]
-pub(super) struct Message<'a> {
+pub(super) struct NetlinkMessage<'a> {
     pub sequence: u32,
     pub interrupted: bool,
-    pub step: Step<'a>,
+    pub step: NetlinkPayload<'a>,
 }
 
 #[derive(Debug)]
-pub(super) enum Step<'a> {
+pub(super) enum NetlinkPayload<'a> {
     /// The result of a request, or the end of a dump.
     Ack(Result<(), Errno>),
     Data {
@@ -52,33 +52,33 @@ pub(super) enum Step<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Socket {
+pub(super) struct NetlinkSocket {
     fd: OwnedFd,
     sequence: u32,
     buffer: Vec<u8>,
 }
 
-impl Socket {
+impl NetlinkSocket {
     /// A blocking socket, listening to the multicast `groups` (bits of RTMGRP).
-    pub fn open(groups: u32) -> io::Result<Socket> {
+    pub fn open(groups: u32) -> io::Result<NetlinkSocket> {
         // `None` selects protocol 0, `NETLINK_ROUTE`.
-        Socket::to(None, groups)
+        NetlinkSocket::to(None, groups)
     }
 
     /// Opens a socket for the given netlink protocol.
-    pub fn to(protocol: Option<Protocol>, groups: u32) -> io::Result<Socket> {
+    pub fn to(protocol: Option<Protocol>, groups: u32) -> io::Result<NetlinkSocket> {
         let fd = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
         rustix::net::bind(&fd, &SocketAddrNetlink::new(0, groups))?;
         // The kernel answers within the call; the limit only turns a lost answer into an error instead of a hang.
         set_socket_timeout(&fd, Timeout::Recv, Some(Duration::from_secs(5)))?;
-        Ok(Socket { fd, sequence: 1, buffer: vec![0; BUFFER] })
+        Ok(NetlinkSocket { fd, sequence: 1, buffer: vec![0; BUFFER] })
     }
 
     /// Sends all requests in one write, with consecutive sequence numbers, and returns the first number.
     ///
     /// Only the last request asks for an acknowledgement, since reading each would cost a system call. Failures are
     /// reported for all.
-    pub fn send_all(&mut self, bodies: &[Body]) -> Result<u32, Errno> {
+    pub fn send_all(&mut self, bodies: &[NetlinkRequest]) -> Result<u32, Errno> {
         let first = self.sequence;
         let mut bytes = Vec::with_capacity(bodies.len() * 96);
         for (number, body) in bodies.iter().enumerate() {
@@ -92,7 +92,12 @@ impl Socket {
 
     /// Sends one request between the begin and end messages of a transaction. Older kernels do not acknowledge those
     /// two.
-    pub fn transaction(&mut self, begin: &Body, body: &Body, end: &Body) -> Result<(), Errno> {
+    pub fn transaction(
+        &mut self,
+        begin: &NetlinkRequest,
+        body: &NetlinkRequest,
+        end: &NetlinkRequest,
+    ) -> Result<(), Errno> {
         let (first, ours) = (self.sequence, self.sequence.wrapping_add(1));
         self.sequence = self.sequence.wrapping_add(3);
         let mut bytes = Vec::new();
@@ -103,9 +108,9 @@ impl Socket {
         let mut result = None;
         while result.is_none() {
             self.read(|message| match message.step {
-                Step::Ack(said) if message.sequence == ours => result = Some(said),
+                NetlinkPayload::Ack(said) if message.sequence == ours => result = Some(said),
                 // The transaction as a whole was refused.
-                Step::Ack(said @ Err(_)) if message.sequence == first => result = Some(said),
+                NetlinkPayload::Ack(said @ Err(_)) if message.sequence == first => result = Some(said),
                 _ => {}
             })?;
         }
@@ -113,7 +118,12 @@ impl Socket {
     }
 
     /// Sends one request and decodes the reply of type `kind`.
-    pub fn get<T>(&mut self, body: Body, kind: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<Option<T>, Errno> {
+    pub fn get<T>(
+        &mut self,
+        body: NetlinkRequest,
+        kind: u16,
+        decode: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, Errno> {
         let ours = self.send_all(&[body])?;
         Ok(self.answer(ours, kind, decode)?.0.pop())
     }
@@ -129,7 +139,7 @@ impl Socket {
         for _ in 0..DUMP_TRIES {
             let (ours, mut request) = (self.sequence, Vec::new());
             self.sequence = ours.wrapping_add(1);
-            frame(&mut request, &Body { kind, flags: F_DUMP, bytes: bytes.to_vec() }, F_REQUEST, ours);
+            frame(&mut request, &NetlinkRequest { kind, flags: F_DUMP, bytes: bytes.to_vec() }, F_REQUEST, ours);
             self.send(&request)?;
             if let (found, false) = self.answer(ours, answer, &decode)? {
                 return Ok(found);
@@ -145,8 +155,10 @@ impl Socket {
             self.read(|message| {
                 interrupted |= message.sequence == ours && message.interrupted;
                 match message.step {
-                    Step::Data { kind, body } if (message.sequence, kind) == (ours, of) => found.extend(decode(body)),
-                    Step::Ack(result) if message.sequence == ours => end = Some(result),
+                    NetlinkPayload::Data { kind, body } if (message.sequence, kind) == (ours, of) => {
+                        found.extend(decode(body))
+                    }
+                    NetlinkPayload::Ack(result) if message.sequence == ours => end = Some(result),
                     _ => {}
                 }
             })?;
@@ -155,7 +167,7 @@ impl Socket {
     }
 
     /// Reads one datagram and gives each of its messages to `each`.
-    pub fn read(&mut self, mut each: impl FnMut(Message<'_>)) -> Result<(), Errno> {
+    pub fn read(&mut self, mut each: impl FnMut(NetlinkMessage<'_>)) -> Result<(), Errno> {
         let (_, length) = retry_on_intr(|| rustix::net::recv(&self.fd, self.buffer.as_mut_slice(), RecvFlags::TRUNC))?;
         let datagram = self.buffer.get(..length).ok_or(Errno::NOBUFS)?;
         messages(datagram, &mut each);
@@ -167,13 +179,13 @@ impl Socket {
     }
 }
 
-impl AsFd for Socket {
+impl AsFd for NetlinkSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
     }
 }
 
-fn frame(out: &mut Vec<u8>, body: &Body, flags: u16, sequence: u32) {
+fn frame(out: &mut Vec<u8>, body: &NetlinkRequest, flags: u16, sequence: u32) {
     let length = HEADER + body.bytes.len();
     out.extend((length as u32).to_ne_bytes());
     out.extend(body.kind.to_ne_bytes());
@@ -184,7 +196,7 @@ fn frame(out: &mut Vec<u8>, body: &Body, flags: u16, sequence: u32) {
     out.resize(out.len().next_multiple_of(4), 0);
 }
 
-pub(super) fn messages(mut rest: &[u8], each: &mut impl FnMut(Message<'_>)) {
+pub(super) fn messages(mut rest: &[u8], each: &mut impl FnMut(NetlinkMessage<'_>)) {
     while let Some((header, _)) = rest.split_first_chunk::<HEADER>() {
         let length = word(header, 0) as usize;
         let Some(body) = rest.get(HEADER..length) else { return };
@@ -192,12 +204,12 @@ pub(super) fn messages(mut rest: &[u8], each: &mut impl FnMut(Message<'_>)) {
         let step = match kind {
             NOOP | OVERRUN => None,
             // The end of a dump also carries an error code, which shows whether the dump is complete.
-            ERROR | DONE => Some(Step::Ack(error_code(body))),
-            kind => Some(Step::Data { kind, body }),
+            ERROR | DONE => Some(NetlinkPayload::Ack(error_code(body))),
+            kind => Some(NetlinkPayload::Data { kind, body }),
         };
         if let Some(step) = step {
             let interrupted = half(header, 6) & F_DUMP_INTERRUPTED != 0;
-            each(Message { sequence: word(header, 8), interrupted, step });
+            each(NetlinkMessage { sequence: word(header, 8), interrupted, step });
         }
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or(&[]);
     }
@@ -228,8 +240,8 @@ mod tests {
     #[test]
     fn cut_and_lying_datagrams_end_quietly() {
         let mut bytes = Vec::new();
-        frame(&mut bytes, &Body { kind: 20, flags: 0, bytes: vec![1, 2, 3, 4, 5] }, 0, 7);
-        frame(&mut bytes, &Body { kind: ERROR, flags: 0, bytes: (-17_i32).to_ne_bytes().to_vec() }, 0, 8);
+        frame(&mut bytes, &NetlinkRequest { kind: 20, flags: 0, bytes: vec![1, 2, 3, 4, 5] }, 0, 7);
+        frame(&mut bytes, &NetlinkRequest { kind: ERROR, flags: 0, bytes: (-17_i32).to_ne_bytes().to_vec() }, 0, 8);
         for cut in 0..=bytes.len() {
             let mut seen = Vec::new();
             messages(&bytes[..cut], &mut |m| seen.push(m.sequence));
@@ -254,14 +266,14 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_broke_off_is_no_whole_one() {
+    fn aborted_dump_is_an_error() {
         for (number, ended) in [(0, Ok(())), (-105, Err(Errno::NOBUFS))] {
             let mut bytes = Vec::new();
-            frame(&mut bytes, &Body { kind: DONE, flags: 2, bytes: i32::to_ne_bytes(number).to_vec() }, 0, 7);
+            frame(&mut bytes, &NetlinkRequest { kind: DONE, flags: 2, bytes: i32::to_ne_bytes(number).to_vec() }, 0, 7);
             let mut seen = Vec::new();
             messages(&bytes, &mut |message| match message.step {
-                Step::Ack(result) => seen.push(result),
-                Step::Data { .. } => unreachable!("it is the end"),
+                NetlinkPayload::Ack(result) => seen.push(result),
+                NetlinkPayload::Data { .. } => unreachable!("it is the end"),
             });
             assert_eq!(seen, [ended]);
         }

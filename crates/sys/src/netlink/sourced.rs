@@ -1,9 +1,9 @@
 //! Routes with a preferred source address. The kernel deletes them along with that address, even a subnet or default
 //! route.
 
-use super::address::{Added, added};
+use super::address::{AddOutcome, added};
 use super::route::{AF_INET, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
-use super::socket::{Body, word};
+use super::socket::{NetlinkRequest, word};
 use super::way::{RTA_GATEWAY, RTA_PREFSRC, TYPE_UNICAST};
 use super::{Netlink, encode};
 use std::io;
@@ -16,7 +16,7 @@ const ONLINK: u32 = 4;
 
 /// An IPv4 route with a preferred source address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sourced {
+pub struct SourceRoute {
     pub to: Ipv4Addr,
     pub prefix: u8,
     pub router: Option<Ipv4Addr>,
@@ -27,9 +27,9 @@ pub struct Sourced {
     message: Vec<u8>,
 }
 
-impl Sourced {
+impl SourceRoute {
     /// Decodes a route message. Returns `None` unless it is an IPv4 unicast route with a preferred source.
-    pub fn decode(message: &[u8]) -> Option<Sourced> {
+    pub fn decode(message: &[u8]) -> Option<SourceRoute> {
         let (header, rest) = message.split_first_chunk::<12>()?;
         if header[0] != AF_INET || header[4] == TABLE_LOCAL || header[7] != TYPE_UNICAST {
             return None;
@@ -46,10 +46,10 @@ impl Sourced {
         // Drop transient flags, such as the link state.
         let flags = (word(header, 8) & ONLINK).to_ne_bytes();
         let message = [&header[..8], &flags, rest].concat();
-        Some(Sourced { to, prefix: header[1], router, index: index?, source: source?, message })
+        Some(SourceRoute { to, prefix: header[1], router, index: index?, source: source?, message })
     }
 
-    /// The route in the form that [`Sourced::decode`] reads, for persisting it.
+    /// The route in the form that [`SourceRoute::decode`] reads, for persisting it.
     pub fn message(&self) -> &[u8] {
         &self.message
     }
@@ -72,14 +72,14 @@ impl Sourced {
 
 impl Netlink {
     /// All routes that name one of these addresses as their source.
-    pub fn sourced_routes(&mut self, sources: &[Ipv4Addr]) -> io::Result<Vec<Sourced>> {
-        self.routes(AF_INET, |body| Sourced::decode(body).filter(|route| sources.contains(&route.source)))
+    pub fn sourced_routes(&mut self, sources: &[Ipv4Addr]) -> io::Result<Vec<SourceRoute>> {
+        self.routes(AF_INET, |body| SourceRoute::decode(body).filter(|route| sources.contains(&route.source)))
     }
 
     /// Restores a route with another source address. `None` lets the kernel choose.
-    pub fn add_route_from(&mut self, route: &Sourced, source: Option<Ipv4Addr>) -> io::Result<Added> {
+    pub fn add_route_from(&mut self, route: &SourceRoute, source: Option<Ipv4Addr>) -> io::Result<AddOutcome> {
         let flags = encode::F_EXCLUSIVE | encode::F_CREATE;
-        added(self.change_one(Body { kind: NEW_ROUTE, flags, bytes: route.from(source) }))
+        added(self.change_one(NetlinkRequest { kind: NEW_ROUTE, flags, bytes: route.from(source) }))
     }
 }
 
@@ -100,19 +100,19 @@ mod tests {
     fn a_route_is_read_and_written_with_another_source() {
         let (to, oif, source) = ([172, 16, 0, 0], 7_u32.to_ne_bytes(), [10, 9, 0, 7]);
         let whole = [(RTA_DST, &to[..]), (RTA_OIF, &oif), (RTA_PREFSRC, &source), (RTA_GATEWAY, &[10, 9, 0, 2])];
-        let found = Sourced::decode(&route(&whole)).unwrap();
+        let found = SourceRoute::decode(&route(&whole)).unwrap();
         assert_eq!((found.to, found.prefix, found.index), (to.into(), 16, 7));
         assert_eq!((found.source, found.router), (source.into(), Some([10, 9, 0, 2].into())));
         let mut up = route(&whole);
         up[8..12].copy_from_slice(&ONLINK.to_ne_bytes());
-        assert_eq!(Sourced::decode(&up), Some(found.clone()), "the link state must not affect equality");
+        assert_eq!(SourceRoute::decode(&up), Some(found.clone()), "the link state must not affect equality");
         let bare = found.from(None);
-        assert_eq!(Sourced::decode(&bare), None, "it has no source any more");
+        assert_eq!(SourceRoute::decode(&bare), None, "it has no source any more");
         assert_eq!(bare[8..12], ONLINK.to_ne_bytes());
-        let other = Sourced::decode(&found.from(Some([10, 9, 0, 1].into()))).unwrap();
+        let other = SourceRoute::decode(&found.from(Some([10, 9, 0, 1].into()))).unwrap();
         assert_eq!((other.source, other.router), ([10, 9, 0, 1].into(), found.router));
         for cut in 0..route(&whole).len() {
-            let _ = Sourced::decode(&route(&whole)[..cut]).map(|cut| cut.from(None));
+            let _ = SourceRoute::decode(&route(&whole)[..cut]).map(|cut| cut.from(None));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Lists and deletes nftables tables of the `netdev` family without the delay of running a program. `nft` creates them.
 
 use super::encode;
-use super::socket::{Body, Socket};
+use super::socket::{NetlinkRequest, NetlinkSocket};
 use rustix::io::Errno;
 use std::io;
 
@@ -19,17 +19,17 @@ const NAME: u16 = 1;
 /// Keep it open: closing waits until every CPU has released the deleted tables, which can take tenths of a second on a
 /// busy host.
 #[derive(Debug)]
-pub struct Tables {
-    socket: Socket,
+pub struct NftTables {
+    socket: NetlinkSocket,
 }
 
-impl Tables {
+impl NftTables {
     /// Connects to nftables.
     ///
     /// # Errors
     /// Fails if the kernel has no nftables support.
-    pub fn open() -> io::Result<Tables> {
-        Ok(Tables { socket: Socket::to(Some(rustix::net::netlink::NETFILTER), 0)? })
+    pub fn open() -> io::Result<NftTables> {
+        Ok(NftTables { socket: NetlinkSocket::to(Some(rustix::net::netlink::NETFILTER), 0)? })
     }
 
     /// The names of all tables that start with `begin`.
@@ -52,8 +52,8 @@ impl Tables {
     pub fn remove(&mut self, name: &str) -> io::Result<()> {
         let mut bytes = header(FAMILY_NETDEV, 0);
         encode::attribute(&mut bytes, NAME, &[name.as_bytes(), &[0]].concat());
-        let limit = |kind| Body { kind, flags: 0, bytes: header(0, NFTABLES) };
-        let body = Body { kind: DELETE_TABLE, flags: 0, bytes };
+        let limit = |kind| NetlinkRequest { kind, flags: 0, bytes: header(0, NFTABLES) };
+        let body = NetlinkRequest { kind: DELETE_TABLE, flags: 0, bytes };
         match self.socket.transaction(&limit(BATCH_BEGIN), &body, &limit(BATCH_END)) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
             Err(error) => Err(error.into()),

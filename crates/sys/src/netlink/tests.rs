@@ -7,16 +7,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-fn v4(index: u32, last: u8) -> Address {
+fn v4(index: u32, last: u8) -> InterfaceAddress {
     let ip = IpAddr::from([10, 9, 0, last]);
-    Address { index, ip, prefix: 24, label: None, broadcast: Some(Ipv4Addr::new(10, 9, 0, 255)) }
+    InterfaceAddress { index, ip, prefix: 24, label: None, broadcast: Some(Ipv4Addr::new(10, 9, 0, 255)) }
 }
 
-fn on(netlink: &mut Netlink, index: u32) -> Vec<AddressOn> {
+fn on(netlink: &mut Netlink, index: u32) -> Vec<AssignedAddress> {
     netlink.addresses().unwrap().into_iter().filter(|a| a.index == index && a.ip.is_ipv4()).collect()
 }
 
-fn ips(addresses: &[AddressOn]) -> Vec<String> {
+fn ips(addresses: &[AssignedAddress]) -> Vec<String> {
     addresses.iter().map(|a| a.ip.to_string()).collect()
 }
 
@@ -46,15 +46,15 @@ fn an_address_comes_with_label_and_broadcast_and_goes() {
         let _right = cable();
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
-        let wanted = Address { label: Some("left:0".to_owned()), ..v4(index, 50) };
+        let wanted = InterfaceAddress { label: Some("left:0".to_owned()), ..v4(index, 50) };
         let one = std::slice::from_ref(&wanted);
-        assert_eq!(netlink.add_addresses(one, None).remove(0).unwrap(), Added::New);
+        assert_eq!(netlink.add_addresses(one, None).remove(0).unwrap(), AddOutcome::New);
         let found = on(&mut netlink, index).into_iter().find(|a| a.ip == wanted.ip).unwrap();
         assert_eq!((found.prefix, found.label.as_deref(), found.secondary), (24, Some("left:0"), true));
         assert_eq!(found.broadcast, wanted.broadcast);
-        assert_eq!(netlink.add_addresses(one, None).remove(0).unwrap(), Added::Already);
-        assert_eq!(netlink.remove_addresses(one).remove(0).unwrap(), Removed::Gone);
-        assert_eq!(netlink.remove_addresses(one).remove(0).unwrap(), Removed::WasNotThere);
+        assert_eq!(netlink.add_addresses(one, None).remove(0).unwrap(), AddOutcome::Already);
+        assert_eq!(netlink.remove_addresses(one).remove(0).unwrap(), RemoveOutcome::Gone);
+        assert_eq!(netlink.remove_addresses(one).remove(0).unwrap(), RemoveOutcome::WasNotThere);
         assert_eq!(ips(&on(&mut netlink, index)), ["10.9.0.1"]);
     });
 }
@@ -66,7 +66,7 @@ fn each_request_of_many_has_its_own_result() {
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
         // More than one write, with a few that must fail in between.
-        let mut many: Vec<Address> = vec![v4(index, 0); 350];
+        let mut many: Vec<InterfaceAddress> = vec![v4(index, 0); 350];
         for (n, address) in many.iter_mut().enumerate() {
             address.ip = IpAddr::from(Ipv4Addr::from(0x0a0a_0000 + n as u32 + 1));
             address.prefix = 16;
@@ -82,15 +82,15 @@ fn each_request_of_many_has_its_own_result() {
         for (n, result) in results.iter().enumerate() {
             match (n, result) {
                 (7 | 120, Err(e)) => assert_eq!(e.raw_os_error(), Some(libc::ENODEV)),
-                (260, Err(_)) | (349, Ok(Added::Already)) => {}
-                (_, Ok(Added::New)) if ![7, 120, 260, 349].contains(&n) => {}
+                (260, Err(_)) | (349, Ok(AddOutcome::Already)) => {}
+                (_, Ok(AddOutcome::New)) if ![7, 120, 260, 349].contains(&n) => {}
                 other => panic!("{other:?}"),
             }
         }
         assert_eq!(on(&mut netlink, index).len(), 1 + 346);
         let results = netlink.remove_addresses(&many);
-        let gone = results.iter().filter(|r| matches!(r, Ok(Removed::Gone))).count();
-        let absent = results.iter().filter(|r| matches!(r, Ok(Removed::WasNotThere))).count();
+        let gone = results.iter().filter(|r| matches!(r, Ok(RemoveOutcome::Gone))).count();
+        let absent = results.iter().filter(|r| matches!(r, Ok(RemoveOutcome::WasNotThere))).count();
         assert_eq!((gone, absent), (346, 4));
         assert_eq!(ips(&on(&mut netlink, index)), ["10.9.0.1"]);
     });
@@ -109,7 +109,7 @@ fn a_primary_address_goes_without_its_secondaries() {
         }
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
-        assert_eq!(netlink.remove_addresses(&[v4(index, 50)]).remove(0).unwrap(), Removed::Gone);
+        assert_eq!(netlink.remove_addresses(&[v4(index, 50)]).remove(0).unwrap(), RemoveOutcome::Gone);
         assert_eq!(ips(&on(&mut netlink, index)), ["10.9.0.51", "10.9.0.52"]);
         let setting = std::fs::read_to_string("/proc/sys/net/ipv4/conf/left/promote_secondaries").unwrap();
         assert_eq!(setting.trim(), "1");
@@ -123,19 +123,19 @@ fn an_ipv6_address_is_usable_at_once() {
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
         let six = "fd09::50".parse().unwrap();
-        let wanted = [Address { ip: six, prefix: 64, broadcast: None, ..v4(index, 0) }];
-        assert_eq!(netlink.add_addresses(&wanted, None).remove(0).unwrap(), Added::New);
+        let wanted = [InterfaceAddress { ip: six, prefix: 64, broadcast: None, ..v4(index, 0) }];
+        assert_eq!(netlink.add_addresses(&wanted, None).remove(0).unwrap(), AddOutcome::New);
         let found = netlink.addresses().unwrap().into_iter().find(|a| a.ip == six).unwrap();
         assert_eq!((found.index, found.prefix, found.tentative), (index, 64, false));
         std::net::UdpSocket::bind(("fd09::50", 0)).unwrap();
-        assert_eq!(netlink.remove_addresses(&wanted).remove(0).unwrap(), Removed::Gone);
+        assert_eq!(netlink.remove_addresses(&wanted).remove(0).unwrap(), RemoveOutcome::Gone);
         assert!(std::net::UdpSocket::bind(("fd09::50", 0)).is_err());
     });
 }
 
 #[test]
 fn networks_contain_their_addresses() {
-    let network = |ip: &str, prefix| AddressOn {
+    let network = |ip: &str, prefix| AssignedAddress {
         index: 1,
         ip: ip.parse().unwrap(),
         prefix,
@@ -162,7 +162,7 @@ fn the_watch_sees_cable_addresses_and_the_end_of_an_interface() {
         let right = cable();
         let mut netlink = Netlink::open().unwrap();
         let left = netlink.interface("left").unwrap().index;
-        let mut watch = Watch::open().unwrap();
+        let mut watch = NetlinkWatch::open().unwrap();
         let fd = watch.as_fd().try_clone_to_owned().unwrap();
         let mut until = |wanted: &dyn Fn(&KernelEvent) -> bool| {
             wait_for(&fd, || std::iter::from_fn(|| watch.next().unwrap()).find(|e| wanted(e)))
@@ -196,7 +196,7 @@ fn a_port_that_leaves_a_bridge_is_not_gone() {
         let _right = cable();
         ip("link add name bridge7 type bridge");
         ip("link set left master bridge7");
-        let mut watch = Watch::open().unwrap();
+        let mut watch = NetlinkWatch::open().unwrap();
         ip("link set left nomaster");
         ip("link del bridge7");
         let fd = watch.as_fd().try_clone_to_owned().unwrap();
@@ -216,9 +216,9 @@ fn too_many_events_are_an_overrun_and_then_it_goes_on() {
         let _right = cable();
         let mut netlink = Netlink::open().unwrap();
         let left = netlink.interface("left").unwrap().index;
-        let mut watch = Watch::open().unwrap();
+        let mut watch = NetlinkWatch::open().unwrap();
         rustix::net::sockopt::set_socket_recv_buffer_size(&watch, 2048).unwrap();
-        let many: Vec<Address> = (2..=200).map(|n| v4(left, n)).collect();
+        let many: Vec<InterfaceAddress> = (2..=200).map(|n| v4(left, n)).collect();
         netlink.add_addresses(&many, None);
         let seen: Vec<KernelEvent> = std::iter::from_fn(|| watch.next().unwrap()).collect();
         assert!(seen.contains(&KernelEvent::Overrun), "{} events, none an overrun", seen.len());
@@ -235,11 +235,12 @@ fn an_address_with_a_lifetime_goes_by_itself_and_stays_while_it_is_refreshed() {
         let _right = cable();
         let mut netlink = Netlink::open().unwrap();
         let left = netlink.interface("left").unwrap().index;
-        let kept = Address { label: Some("left:0".into()), ..v4(left, 60) };
-        let (lost, lost6) = (v4(left, 61), Address { ip: "fd09::61".parse().unwrap(), prefix: 64, ..v4(left, 61) });
-        let lost6 = Address { label: None, broadcast: None, ..lost6 };
+        let kept = InterfaceAddress { label: Some("left:0".into()), ..v4(left, 60) };
+        let (lost, lost6) =
+            (v4(left, 61), InterfaceAddress { ip: "fd09::61".parse().unwrap(), prefix: 64, ..v4(left, 61) });
+        let lost6 = InterfaceAddress { label: None, broadcast: None, ..lost6 };
         for result in netlink.add_addresses(&[kept.clone(), lost.clone(), lost6.clone()], Some(1)) {
-            assert_eq!(result.unwrap(), Added::New);
+            assert_eq!(result.unwrap(), AddOutcome::New);
         }
         let there = |netlink: &mut Netlink, ip| netlink.addresses().unwrap().into_iter().find(|on| on.ip == ip);
         netlink.refresh_addresses(std::slice::from_ref(&kept), 600).remove(0).unwrap();
@@ -271,7 +272,7 @@ fn a_local_route_keeps_an_address_that_is_gone() {
         let index = netlink.interface("left").unwrap().index;
         for (gone, prefix) in [("10.9.0.7", 24), ("fd09::7", 64)] {
             let gone: IpAddr = gone.parse().unwrap();
-            let address = Address { index, ip: gone, prefix, label: None, broadcast: None };
+            let address = InterfaceAddress { index, ip: gone, prefix, label: None, broadcast: None };
             assert!(!is_taken(gone));
             netlink.add_addresses(std::slice::from_ref(&address), None).remove(0).unwrap();
             assert!(is_taken(gone));
@@ -300,7 +301,8 @@ fn a_new_ipv6_address_has_a_route_until_the_kernel_has_made_its_own() {
         let _other = cable();
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
-        let address = Address { index, ip: "fd09::7".parse().unwrap(), prefix: 64, label: None, broadcast: None };
+        let address =
+            InterfaceAddress { index, ip: "fd09::7".parse().unwrap(), prefix: 64, label: None, broadcast: None };
         for _ in 0..2 {
             netlink.add_addresses(std::slice::from_ref(&address), None).remove(0).unwrap();
             let routes = std::process::Command::new("ip").args(["-6", "route", "show", "table", "local"]).output();
@@ -325,7 +327,7 @@ fn tables_are_found_by_name_and_removed() {
             nft(&format!("add chain netdev {name} c {{ type filter hook ingress device lo priority 0; }}"));
             nft(&format!("add rule netdev {name} c drop"));
         }
-        let mut tables = Tables::open().unwrap();
+        let mut tables = NftTables::open().unwrap();
         assert_eq!(tables.named("ours_").unwrap(), ["ours_1", "ours_2"]);
         for _ in 0..2 {
             tables.remove("ours_1").unwrap();
@@ -335,18 +337,18 @@ fn tables_are_found_by_name_and_removed() {
 }
 
 #[test]
-fn a_way_that_is_removed_is_told_and_put_back_as_the_kernel_made_it() {
+fn deleted_subnet_route_is_reported_and_restored() {
     in_private_network(|| {
         let _right = cable();
         let mut netlink = Netlink::open().unwrap();
         let index = netlink.interface("left").unwrap().index;
         let [own, near, far] = [[10, 9, 0, 1], [10, 9, 0, 2], [203, 0, 113, 1]].map(Ipv4Addr::from);
-        let mut events = Watch::routes().unwrap();
-        assert_eq!(netlink.way(None, own).unwrap(), Some(Way::Here));
-        assert_eq!(netlink.way(None, far).unwrap(), None);
+        let mut events = NetlinkWatch::routes().unwrap();
+        assert_eq!(netlink.next_hop(None, own).unwrap(), Some(NextHop::Here));
+        assert_eq!(netlink.next_hop(None, far).unwrap(), None);
         ip("route add default via 10.9.0.2");
         assert_eq!(events.next().unwrap(), Some(KernelEvent::RouteChanged));
-        assert_eq!(netlink.way(Some(own), far).unwrap(), Some(Way::Router { index, router: near.into() }));
+        assert_eq!(netlink.next_hop(Some(own), far).unwrap(), Some(NextHop::Router { index, router: near.into() }));
         let made = || {
             let out = std::process::Command::new("ip").args(["route", "show", "10.9.0.0/24"]).output().unwrap();
             String::from_utf8(out.stdout).unwrap()
@@ -354,11 +356,11 @@ fn a_way_that_is_removed_is_told_and_put_back_as_the_kernel_made_it() {
         let before = made();
         ip("route flush dev left");
         assert_eq!(events.next().unwrap(), Some(KernelEvent::RouteChanged));
-        assert_eq!(netlink.way(Some(own), near).unwrap(), None);
-        assert_eq!(netlink.add_neighbours_route(index, own, 24).unwrap(), Added::New);
-        assert_eq!(netlink.way(Some(own), near).unwrap(), Some(Way::Neighbour { index }));
+        assert_eq!(netlink.next_hop(Some(own), near).unwrap(), None);
+        assert_eq!(netlink.add_subnet_route(index, own, 24).unwrap(), AddOutcome::New);
+        assert_eq!(netlink.next_hop(Some(own), near).unwrap(), Some(NextHop::Neighbour { index }));
         assert_eq!(made(), before);
-        assert_eq!(netlink.add_neighbours_route(index, own, 24).unwrap(), Added::Already);
+        assert_eq!(netlink.add_subnet_route(index, own, 24).unwrap(), AddOutcome::Already);
         ip("addr del 10.9.0.1/24 dev left");
         assert_eq!(made(), "", "it went with its address");
     });

@@ -2,11 +2,11 @@
 //!
 //! Callers read the current state with `Netlink` after subscribing and after an overrun.
 
-use super::address::{self, AddressOn};
+use super::address::{self, AssignedAddress};
 use super::encode::{DELETE_ADDRESS, DELETE_LINK, NEW_ADDRESS, NEW_LINK};
 use super::link;
 use super::renewals;
-use super::socket::{Socket, Step, messages};
+use super::socket::{NetlinkPayload, NetlinkSocket, messages};
 use super::way;
 use rustix::io::Errno;
 use socket2::SockRef;
@@ -35,8 +35,8 @@ pub enum KernelEvent {
         index: u32,
         name: String,
     },
-    AddressAdded(AddressOn),
-    AddressGone(AddressOn),
+    AddressAdded(AssignedAddress),
+    AddressGone(AssignedAddress),
     /// An IPv4 route to other hosts was added or removed. Routes that vanish with an interface cause no event.
     RouteChanged,
     /// Events were lost: ask for interfaces and addresses again.
@@ -45,38 +45,38 @@ pub enum KernelEvent {
 
 /// A subscription to kernel events. Its descriptor is readable while events are waiting.
 #[derive(Debug)]
-pub struct Watch {
-    socket: Socket,
+pub struct NetlinkWatch {
+    socket: NetlinkSocket,
     ready: VecDeque<KernelEvent>,
 }
 
-impl Watch {
+impl NetlinkWatch {
     /// Subscribes to interface and address events in this thread's network namespace, except IPv4 lifetime renewals.
-    pub fn open() -> io::Result<Watch> {
-        let watch = Watch::of(GROUP_LINK | GROUP_IPV4_ADDRESS | GROUP_IPV6_ADDRESS)?;
+    pub fn open() -> io::Result<NetlinkWatch> {
+        let watch = NetlinkWatch::of(GROUP_LINK | GROUP_IPV4_ADDRESS | GROUP_IPV6_ADDRESS)?;
         SockRef::from(&watch.socket).attach_filter(&renewals::filter())?;
         Ok(watch)
     }
 
     /// Subscribes to interface events only, so that a burst of address changes does not wake the caller.
-    pub fn links() -> io::Result<Watch> {
-        Watch::of(GROUP_LINK)
+    pub fn links() -> io::Result<NetlinkWatch> {
+        NetlinkWatch::of(GROUP_LINK)
     }
 
     /// Subscribes to route events only. They get their own socket, so that a large routing table cannot crowd out
     /// address events.
-    pub fn routes() -> io::Result<Watch> {
-        Watch::of(GROUP_IPV4_ROUTE)
+    pub fn routes() -> io::Result<NetlinkWatch> {
+        NetlinkWatch::of(GROUP_IPV4_ROUTE)
     }
 
-    fn of(groups: u32) -> io::Result<Watch> {
-        let socket = Socket::open(groups)?;
+    fn of(groups: u32) -> io::Result<NetlinkWatch> {
+        let socket = NetlinkSocket::open(groups)?;
         rustix::io::ioctl_fionbio(&socket, true)?;
         // Exceeding the default limit needs CAP_NET_ADMIN. Without it, overruns merely happen sooner.
         if rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER).is_err() {
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, RECEIVE_BUFFER)?;
         }
-        Ok(Watch { socket, ready: VecDeque::new() })
+        Ok(NetlinkWatch { socket, ready: VecDeque::new() })
     }
 
     /// The next event; `None` when there is none now. Read until `None`: several come in one datagram.
@@ -85,7 +85,7 @@ impl Watch {
         while self.ready.is_empty() {
             let ready = &mut self.ready;
             let read = self.socket.read(|message| {
-                if let Step::Data { kind, body } = message.step {
+                if let NetlinkPayload::Data { kind, body } = message.step {
                     ready.extend(event(kind, body));
                 }
             });
@@ -100,7 +100,7 @@ impl Watch {
     }
 }
 
-impl AsFd for Watch {
+impl AsFd for NetlinkWatch {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }
@@ -110,7 +110,7 @@ impl AsFd for Watch {
 pub fn events(datagram: &[u8]) -> Vec<KernelEvent> {
     let mut found = Vec::new();
     messages(datagram, &mut |message| {
-        if let Step::Data { kind, body } = message.step {
+        if let NetlinkPayload::Data { kind, body } = message.step {
             found.extend(event(kind, body));
         }
     });

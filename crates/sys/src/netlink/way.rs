@@ -1,8 +1,8 @@
 //! Route lookups, which honour all policy rules and tables, and restoring the subnet route of an address.
 
-use super::address::{Added, added};
+use super::address::{AddOutcome, added};
 use super::route::{AF_INET, DELETE_ROUTE, GET_ROUTE, NEW_ROUTE, RTA_DST, RTA_OIF, TABLE_LOCAL};
-use super::socket::{Body, word};
+use super::socket::{NetlinkRequest, word};
 use super::{Netlink, encode};
 use rustix::io::Errno;
 use std::io;
@@ -20,7 +20,7 @@ const RTA_VIA: u16 = 18;
 
 /// The next hop for a destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum NextHop {
     /// The destination is a local or broadcast address.
     Here,
     /// The destination is directly reachable on this interface.
@@ -35,13 +35,13 @@ pub enum Way {
 
 impl Netlink {
     /// Looks up the next hop to `to`, optionally for the local source address `from`. `None` if there is no route.
-    pub fn way(&mut self, from: Option<Ipv4Addr>, to: Ipv4Addr) -> io::Result<Option<Way>> {
+    pub fn next_hop(&mut self, from: Option<Ipv4Addr>, to: Ipv4Addr) -> io::Result<Option<NextHop>> {
         let mut bytes = vec![AF_INET, 32, if from.is_some() { 32 } else { 0 }, 0, 0, 0, 0, 0, 0, 0, 0, 0];
         encode::attribute(&mut bytes, RTA_DST, &to.octets());
         if let Some(from) = from {
             encode::attribute(&mut bytes, RTA_SRC, &from.octets());
         }
-        match self.socket.get(Body { kind: GET_ROUTE, flags: 0, bytes }, NEW_ROUTE, decode) {
+        match self.socket.get(NetlinkRequest { kind: GET_ROUTE, flags: 0, bytes }, NEW_ROUTE, decode) {
             Ok(Some(way)) => Ok(Some(way)),
             Ok(None) => Err(io::Error::other("cannot parse the kernel's reply to a route lookup")),
             Err(Errno::NETUNREACH | Errno::HOSTUNREACH | Errno::ACCESS) => Ok(None),
@@ -50,7 +50,7 @@ impl Netlink {
     }
 
     /// Restores the subnet route of `source` exactly as the kernel creates it, so that it is removed with the address.
-    pub fn add_neighbours_route(&mut self, index: u32, source: Ipv4Addr, prefix: u8) -> io::Result<Added> {
+    pub fn add_subnet_route(&mut self, index: u32, source: Ipv4Addr, prefix: u8) -> io::Result<AddOutcome> {
         let mask = u32::MAX.checked_shl(32 - u32::from(prefix.min(32))).unwrap_or(0);
         let network = Ipv4Addr::from_bits(source.to_bits() & mask);
         let kind = [TABLE_MAIN, MADE_BY_KERNEL, SCOPE_LINK, TYPE_UNICAST];
@@ -58,7 +58,7 @@ impl Netlink {
         encode::attribute(&mut bytes, RTA_DST, &network.octets());
         encode::attribute(&mut bytes, RTA_OIF, &index.to_ne_bytes());
         encode::attribute(&mut bytes, RTA_PREFSRC, &source.octets());
-        let body = Body { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes };
+        let body = NetlinkRequest { kind: NEW_ROUTE, flags: encode::F_EXCLUSIVE | encode::F_CREATE, bytes };
         added(self.change_one(body))
     }
 }
@@ -70,13 +70,13 @@ pub(super) fn is_change(kind: u16, body: &[u8]) -> bool {
 }
 
 /// struct rtmsg and its attributes.
-fn decode(body: &[u8]) -> Option<Way> {
+fn decode(body: &[u8]) -> Option<NextHop> {
     let (header, rest) = body.split_first_chunk::<12>()?;
     if header[0] != AF_INET {
         return None;
     }
     if header[7] != TYPE_UNICAST {
-        return Some(Way::Here);
+        return Some(NextHop::Here);
     }
     let (mut index, mut router) = (None, None);
     encode::attributes(rest, |kind, value| match kind {
@@ -87,7 +87,7 @@ fn decode(body: &[u8]) -> Option<Way> {
         _ => {}
     });
     let index = index?;
-    Some(router.map_or(Way::Neighbour { index }, |router| Way::Router { index, router }))
+    Some(router.map_or(NextHop::Neighbour { index }, |router| NextHop::Router { index, router }))
 }
 
 #[cfg(test)]
@@ -105,13 +105,13 @@ mod tests {
     fn answers_are_read_and_cut_ones_are_none() {
         let oif = 7_u32.to_ne_bytes();
         let via = [&[10, 0][..], &Ipv6Addr::LOCALHOST.octets()].concat();
-        let router = |router| Some(Way::Router { index: 7, router });
+        let router = |router| Some(NextHop::Router { index: 7, router });
         for (bytes, expected) in [
-            (answer(TYPE_UNICAST, &[(RTA_OIF, &oif)]), Some(Way::Neighbour { index: 7 })),
+            (answer(TYPE_UNICAST, &[(RTA_OIF, &oif)]), Some(NextHop::Neighbour { index: 7 })),
             (answer(TYPE_UNICAST, &[(RTA_OIF, &oif), (RTA_GATEWAY, &[10, 9, 0, 2])]), router([10, 9, 0, 2].into())),
             (answer(TYPE_UNICAST, &[(RTA_VIA, &via), (RTA_OIF, &oif)]), router(Ipv6Addr::LOCALHOST.into())),
             (answer(TYPE_UNICAST, &[]), None),
-            (answer(2, &[(RTA_OIF, &oif)]), Some(Way::Here)),
+            (answer(2, &[(RTA_OIF, &oif)]), Some(NextHop::Here)),
         ] {
             assert_eq!(decode(&bytes), expected, "{bytes:?}");
             for cut in 0..12 {

@@ -2,7 +2,7 @@
 //!
 //! IPv4 needs no proxy, because the kernel answers ARP for an address with a local route.
 
-use super::{Prober, filter, neighbour};
+use super::{NeighbourSocket, filter, neighbour};
 use crate::announce::{frames, is_router};
 use crate::netlink::Interface;
 use std::collections::BTreeSet;
@@ -13,28 +13,28 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// Answers neighbour solicitations on one interface. Answering never blocks, but dropping it does for several
 /// milliseconds.
 #[derive(Debug)]
-pub struct StandIn {
-    prober: Prober,
+pub struct NdpProxy {
+    prober: NeighbourSocket,
     router: bool,
     /// Keeps the solicited-node multicast groups joined, on the interface and on snooping switches.
     _groups: UdpSocket,
 }
 
-impl StandIn {
+impl NdpProxy {
     /// Opens the proxy. Call this before removing the addresses, so that no solicitation is missed. Needs CAP_NET_RAW.
     ///
     /// # Errors
     /// Fails if the interface is not Ethernet or the socket cannot be opened.
-    pub fn on(interface: &Interface, ips: &BTreeSet<Ipv6Addr>) -> io::Result<StandIn> {
-        let prober = Prober::on(interface, true)?;
+    pub fn on(interface: &Interface, ips: &BTreeSet<Ipv6Addr>) -> io::Result<NdpProxy> {
+        let prober = NeighbourSocket::on(interface, true)?;
         prober.socket.attach_filter(&filter::claims_and_questions(ips))?;
         let groups = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?;
         for ip in ips {
             // Joining fails if two addresses share a group, or beyond several hundred groups. Neighbours then retry
             // after a second, when the new active node answers.
-            let _ = groups.join_multicast_v6(&frames::asked_at(*ip), interface.index);
+            let _ = groups.join_multicast_v6(&frames::solicited_node_address(*ip), interface.index);
         }
-        Ok(StandIn { prober, router: is_router(&interface.name), _groups: groups })
+        Ok(NdpProxy { prober, router: is_router(&interface.name), _groups: groups })
     }
 
     /// Answers pending solicitations. An address that another host advertises is removed from `ips`.
@@ -58,7 +58,7 @@ impl StandIn {
 }
 
 /// The descriptor is readable when a frame has arrived.
-impl AsFd for StandIn {
+impl AsFd for NdpProxy {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.prober.as_fd()
     }

@@ -9,13 +9,13 @@ use etherparse::{ArpOperation, Icmpv6Type, NetSlice, SlicedPacket, TransportSlic
 const MAC: [u8; 6] = [2, 0, 0, 0, 0, 7];
 
 #[test]
-fn questions_name_who_asks_or_nobody() {
+fn probes_are_encoded_with_and_without_a_source_address() {
     let own = Ipv4Addr::new(10, 9, 0, 1);
-    let frame = frames::arp_question(MAC, own, Ipv4Addr::new(10, 9, 0, 50), false);
+    let frame = frames::arp_request(MAC, own, Ipv4Addr::new(10, 9, 0, 50), false);
     let wants = Some(IpAddr::from([10, 9, 0, 50]));
-    assert_eq!(of_arp(&frame), Some(Heard { ip: own.into(), mac: MAC, asks: false, wants }));
-    let frame = frames::arp_question(MAC, own, Ipv4Addr::new(10, 9, 0, 50), true);
-    assert_eq!(of_arp(&frame), Some(Heard { ip: [10, 9, 0, 50].into(), mac: MAC, asks: true, wants }));
+    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, asks: false, wants }));
+    let frame = frames::arp_request(MAC, own, Ipv4Addr::new(10, 9, 0, 50), true);
+    assert_eq!(of_arp(&frame), Some(ArpObservation { ip: [10, 9, 0, 50].into(), mac: MAC, asks: true, wants }));
     let own: Ipv6Addr = "fd09::1".parse().unwrap();
     let frame = frames::solicitation(MAC, own, "fd09::50".parse().unwrap());
     let packet = SlicedPacket::from_ethernet(&frame).unwrap();
@@ -25,9 +25,9 @@ fn questions_name_who_asks_or_nobody() {
     assert!(icmp.is_checksum_valid(six.header().source(), six.header().destination()));
     assert_eq!(icmp.payload().get(16..).unwrap(), [&[1, 1][..], &MAC].concat(), "where the answer goes");
     let wants = Some("fd09::50".parse().unwrap());
-    assert_eq!(of_icmp(&frame), Some(Heard { ip: own.into(), mac: MAC, asks: false, wants }));
+    assert_eq!(of_icmp(&frame), Some(ArpObservation { ip: own.into(), mac: MAC, asks: false, wants }));
 
-    let frame = frames::arp_question(MAC, Ipv4Addr::UNSPECIFIED, Ipv4Addr::new(10, 9, 0, 50), true);
+    let frame = frames::arp_request(MAC, Ipv4Addr::UNSPECIFIED, Ipv4Addr::new(10, 9, 0, 50), true);
     let packet = SlicedPacket::from_ethernet(&frame).unwrap();
     let Some(NetSlice::Arp(arp)) = &packet.net else { panic!("no ARP") };
     assert_eq!(arp.operation(), ArpOperation::REQUEST);
@@ -72,7 +72,7 @@ fn who_has_an_address_answers_and_nobody_else_does() {
         let right = cable();
         let wanted: [IpAddr; 2] = ["10.9.0.50".parse().unwrap(), "fd09::50".parse().unwrap()];
         let interface = Netlink::open().unwrap().interface("left").unwrap();
-        let probers = [Prober::on(&interface, false).unwrap(), Prober::on(&interface, true).unwrap()];
+        let probers = [NeighbourSocket::on(&interface, false).unwrap(), NeighbourSocket::on(&interface, true).unwrap()];
         right.run(|| {
             ip("addr add 10.9.0.50/24 dev right");
             ip("addr add fd09::50/64 dev right nodad");
@@ -84,13 +84,13 @@ fn who_has_an_address_answers_and_nobody_else_does() {
                 if ip.is_ipv4() { ["10.9.0.51", "10.9.0.1"] } else { ["fd09::51", "fd09::1"] }
                     .map(|ip| ip.parse().unwrap());
             for from in [None, Some(own)] {
-                prober.heard().unwrap();
+                prober.receive().unwrap();
                 wait_for(&nothing, || {
-                    prober.ask(other, from).unwrap();
-                    prober.ask(ip, from).unwrap();
-                    let heard = prober.heard().unwrap();
+                    prober.probe(other, from).unwrap();
+                    prober.probe(ip, from).unwrap();
+                    let heard = prober.receive().unwrap();
                     assert!(heard.iter().all(|h| h.ip != other), "{heard:?}");
-                    heard.contains(&Heard { ip, mac, asks: false, wants: None }).then_some(())
+                    heard.contains(&ArpObservation { ip, mac, asks: false, wants: None }).then_some(())
                 });
             }
         }
@@ -98,20 +98,20 @@ fn who_has_an_address_answers_and_nobody_else_does() {
         let asked = right.run(|| {
             let interface = Netlink::open().unwrap().interface("right").unwrap();
             [("10.9.0.60", false), ("fd09::60", true)]
-                .map(|(ip, v6)| Prober::on(&interface, v6).unwrap().ask(ip.parse().unwrap(), None).unwrap())
+                .map(|(ip, v6)| NeighbourSocket::on(&interface, v6).unwrap().probe(ip.parse().unwrap(), None).unwrap())
         });
         assert_eq!(asked, [true, true]);
         for (prober, ip) in probers.iter().zip(["10.9.0.60", "fd09::60"]) {
             let ip = ip.parse().unwrap();
-            let wanted = Heard { ip, mac, asks: true, wants: Some(ip) };
-            wait_for(&nothing, || prober.heard().unwrap().contains(&wanted).then_some(()));
+            let wanted = ArpObservation { ip, mac, asks: true, wants: Some(ip) };
+            wait_for(&nothing, || prober.receive().unwrap().contains(&wanted).then_some(()));
         }
-        assert!(Prober::on(&Netlink::open().unwrap().interface("lo").unwrap(), false).is_err());
+        assert!(NeighbourSocket::on(&Netlink::open().unwrap().interface("lo").unwrap(), false).is_err());
     });
 }
 
 #[test]
-fn who_listens_for_some_addresses_is_woken_by_claims_on_them_alone() {
+fn filter_passes_only_claims_on_the_given_addresses() {
     in_private_network(|| {
         let right = cable();
         let interface = Netlink::open().unwrap().interface("left").unwrap();
@@ -125,16 +125,16 @@ fn who_listens_for_some_addresses_is_woken_by_claims_on_them_alone() {
                 IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::from(0x0a0a_0000 + n)),
                 IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::from(0xfd0a << 112 | u128::from(n))),
             };
-            let ear = Prober::on(&interface, wanted.is_ipv6()).unwrap();
+            let ear = NeighbourSocket::on(&interface, wanted.is_ipv6()).unwrap();
             for (watched, hears_other) in [(BTreeSet::from([wanted]), false), ((0..400).map(many).collect(), true)] {
-                ear.hear_only(&watched).unwrap();
-                ear.heard().unwrap();
+                ear.filter_claims(&watched).unwrap();
+                ear.receive().unwrap();
                 // A veth pair delivers frames in order.
                 let mut heard = Vec::new();
                 wait_for(&ear, || {
                     announcer.announce(other).unwrap();
                     announcer.announce(wanted).unwrap();
-                    heard.extend(ear.heard().unwrap().into_iter().map(|heard| heard.ip));
+                    heard.extend(ear.receive().unwrap().into_iter().map(|heard| heard.ip));
                     heard.contains(&wanted).then_some(())
                 });
                 assert_eq!(heard.contains(&other), hears_other, "{heard:?}");
@@ -151,7 +151,7 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
         let [ours, other]: [Ipv6Addr; 2] = ["fd09::7", "fd09::107"].map(|ip| ip.parse().unwrap());
         let interface = Netlink::open().unwrap().interface("left").unwrap();
         let mut ips = BTreeSet::from([ours]);
-        let stand_in = StandIn::on(&interface, &ips).unwrap();
+        let stand_in = NdpProxy::on(&interface, &ips).unwrap();
         ip("-6 route add local fd09::7 dev left proto 115");
         let served = std::net::TcpListener::bind((Ipv6Addr::UNSPECIFIED, 0)).unwrap();
         let port = served.local_addr().unwrap().port();
@@ -165,12 +165,13 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
         });
         // Duplicate address detection gets an answer too, but a similar address does not.
         let nothing = std::os::unix::net::UnixStream::pair().unwrap().0;
-        let prober = right.run(|| Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), true).unwrap());
+        let prober =
+            right.run(|| NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), true).unwrap());
         wait_for(&nothing, || {
-            prober.ask(other.into(), None).unwrap();
-            prober.ask(ours.into(), None).unwrap();
+            prober.probe(other.into(), None).unwrap();
+            prober.probe(ours.into(), None).unwrap();
             stand_in.answer(&mut ips).unwrap();
-            let heard = prober.heard().unwrap();
+            let heard = prober.receive().unwrap();
             assert!(heard.iter().all(|heard| heard.ip == ours), "{heard:?}");
             (!heard.is_empty()).then_some(())
         });
@@ -179,9 +180,9 @@ fn a_stand_in_answers_for_addresses_that_no_interface_has_any_more() {
             stand_in.answer(&mut ips).unwrap();
             ips.is_empty().then_some(())
         });
-        prober.heard().unwrap();
-        prober.ask(ours.into(), None).unwrap();
+        prober.receive().unwrap();
+        prober.probe(ours.into(), None).unwrap();
         stand_in.answer(&mut ips).unwrap();
-        assert_eq!(prober.heard().unwrap(), []);
+        assert_eq!(prober.receive().unwrap(), []);
     });
 }

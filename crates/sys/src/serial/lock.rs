@@ -17,20 +17,20 @@ const OPENS_WITHIN: Duration = Duration::from_secs(5);
 
 /// A lock file, which is removed on drop.
 #[derive(Debug)]
-pub(super) struct Lock {
+pub(super) struct SerialLock {
     path: PathBuf,
     /// Holds an flock, which ends with this process. The process ID alone is unreliable: it may be reused, in a
     /// container even by our own successor.
     _file: File,
 }
 
-impl Lock {
+impl SerialLock {
     /// Locks a port, or fails if a running process has locked it. Returns `Ok(None)` if no lock directory is writable,
     /// since other programs cannot lock it then either.
-    pub fn take<D: AsRef<Path>>(line: &Path, directories: &[D]) -> io::Result<Option<Lock>> {
+    pub fn take<D: AsRef<Path>>(line: &Path, directories: &[D]) -> io::Result<Option<SerialLock>> {
         let name = format!("LCK..{}", name_of(line));
         for directory in directories {
-            match Lock::take_in(line, directory.as_ref(), &name) {
+            match SerialLock::take_in(line, directory.as_ref(), &name) {
                 Ok(lock) => return Ok(Some(lock)),
                 Err(e) if not_ours_to_write(&e) => {}
                 Err(e) => return Err(e),
@@ -39,7 +39,7 @@ impl Lock {
         Ok(None)
     }
 
-    fn take_in(line: &Path, directory: &Path, name: &str) -> io::Result<Lock> {
+    fn take_in(line: &Path, directory: &Path, name: &str) -> io::Result<SerialLock> {
         let path = directory.join(name);
         let (draft, file) = draft(directory, name)?;
         let mut result = Err(held(line, &path, "the lock file keeps being recreated"));
@@ -64,11 +64,11 @@ impl Lock {
             }
         }
         let _ = fs::remove_file(&draft);
-        result.map(|()| Lock { path, _file: file })
+        result.map(|()| SerialLock { path, _file: file })
     }
 }
 
-impl Drop for Lock {
+impl Drop for SerialLock {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.path);
     }

@@ -15,20 +15,20 @@ const ADAPTERS: [u32; 2] = [188, 166];
 
 /// The input modem signals of a serial port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Signals {
+pub struct ModemSignals {
     pub dcd: bool,
     pub dsr: bool,
     pub cts: bool,
 }
 
 /// Reads the modem signals. `None` if the port has none.
-pub(super) fn signals(line: &impl AsFd) -> io::Result<Option<Signals>> {
+pub(super) fn signals(line: &impl AsFd) -> io::Result<Option<ModemSignals>> {
     let mut bits: libc::c_int = 0;
     // SAFETY: TIOCMGET writes one int, which lives through the call.
     let done = unsafe { libc::ioctl(line.as_fd().as_raw_fd(), libc::TIOCMGET, &raw mut bits) };
     if done == 0 {
         let up = |bit| bits & bit != 0;
-        return Ok(Some(Signals { dcd: up(libc::TIOCM_CAR), dsr: up(libc::TIOCM_DSR), cts: up(libc::TIOCM_CTS) }));
+        return Ok(Some(ModemSignals { dcd: up(libc::TIOCM_CAR), dsr: up(libc::TIOCM_DSR), cts: up(libc::TIOCM_CTS) }));
     }
     match io::Error::last_os_error() {
         e if matches!(e.raw_os_error(), Some(libc::ENOTTY | libc::EINVAL)) => Ok(None),
@@ -39,7 +39,7 @@ pub(super) fn signals(line: &impl AsFd) -> io::Result<Option<Signals>> {
 /// Makes the port hang up on carrier loss. Returns false if the carrier is already down.
 ///
 /// A pseudo-terminal has no carrier, so `heard` (data have just arrived) takes its place.
-pub(super) fn trust(line: &impl AsFd, heard: bool) -> bool {
+pub(super) fn monitor_carrier(line: &impl AsFd, heard: bool) -> bool {
     let is_up = || match signals(line) {
         Ok(Some(signals)) => signals.dcd,
         Ok(None) => heard && is_pseudo(line),
@@ -73,11 +73,11 @@ fn major(line: &impl AsFd) -> Option<u32> {
 }
 
 /// A function that polls whether a port has lost its carrier.
-pub(super) type Fallen = Box<dyn Fn(&OwnedFd) -> bool + Send>;
+pub(super) type CarrierPoll = Box<dyn Fn(&OwnedFd) -> bool + Send>;
 
 /// Returns a carrier poll for USB adapters, since some of their drivers (cp210x) never hang up. Built-in ports need
 /// none.
-pub(super) fn asked(line: &impl AsFd) -> Option<Fallen> {
+pub(super) fn carrier_poll(line: &impl AsFd) -> Option<CarrierPoll> {
     let fallen = |line: &OwnedFd| matches!(signals(line), Ok(Some(signals)) if !signals.dcd);
-    major(line).filter(|major| ADAPTERS.contains(major)).map(|_| Box::new(fallen) as Fallen)
+    major(line).filter(|major| ADAPTERS.contains(major)).map(|_| Box::new(fallen) as CarrierPoll)
 }

@@ -3,7 +3,7 @@
 //! `poll` and `read` on a terminal wait for a kernel worker of ordinary priority. Under load that can stall a real-time
 //! caller, and so all its links, for 0.1 s.
 
-use super::power::{self, Fallen};
+use super::power::{self, CarrierPoll};
 use crate::realtime;
 use crate::wait::{PollFd, PollFlags, broken, poll, readable};
 use rustix::fs::OFlags;
@@ -26,36 +26,36 @@ const ASK: Duration = Duration::from_millis(100);
 
 /// The reader thread's output: the received bytes, and whether the carrier is being monitored.
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct SerialInput {
     /// A non-blocking pipe, which reaches end of file when the port hangs up.
     pub bytes: OwnedFd,
     pub powered: Arc<AtomicBool>,
 }
 
-struct Reader {
+struct SerialReader {
     line: OwnedFd,
     to: OwnedFd,
     powered: Arc<AtomicBool>,
     look_at: Instant,
-    fallen: Option<Fallen>,
+    fallen: Option<CarrierPoll>,
     ask_at: Instant,
 }
 
 /// Starts the reader thread, which ends on a hang-up or when the pipe is closed. `again` delays carrier monitoring
 /// after a hang-up.
-pub(super) fn start(line: OwnedFd, again: bool) -> io::Result<Incoming> {
-    let fallen = power::asked(&line);
+pub(super) fn start(line: OwnedFd, again: bool) -> io::Result<SerialInput> {
+    let fallen = power::carrier_poll(&line);
     start_asking(line, again, fallen)
 }
 
 /// Like `start`, with an explicit function for polling the carrier.
-pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<Fallen>) -> io::Result<Incoming> {
+pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<CarrierPoll>) -> io::Result<SerialInput> {
     let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
     rustix::fs::fcntl_setfl(&read, OFlags::NONBLOCK)?;
-    let powered = Arc::new(AtomicBool::new(!again && power::trust(&line, false)));
+    let powered = Arc::new(AtomicBool::new(!again && power::monitor_carrier(&line, false)));
     let look_at = Instant::now() + if again { LOOK_AGAIN } else { Duration::ZERO };
     let ask_at = Instant::now();
-    let mut reader = Reader { line, to: write, powered: Arc::clone(&powered), look_at, fallen, ask_at };
+    let mut reader = SerialReader { line, to: write, powered: Arc::clone(&powered), look_at, fallen, ask_at };
     let priority = realtime::fifo_priority();
     std::thread::Builder::new().name("serial".into()).stack_size(STACK).spawn(move || {
         if let Some(priority) = priority {
@@ -64,10 +64,10 @@ pub(super) fn start_asking(line: OwnedFd, again: bool, fallen: Option<Fallen>) -
         }
         while reader.carry() {}
     })?;
-    Ok(Incoming { bytes: read, powered })
+    Ok(SerialInput { bytes: read, powered })
 }
 
-impl Reader {
+impl SerialReader {
     /// Copies one chunk from the port to the pipe. Returns false when the thread should end.
     fn carry(&mut self) -> bool {
         let asks = if self.powered.load(Ordering::Relaxed) { self.fallen.as_ref() } else { None };
@@ -92,7 +92,7 @@ impl Reader {
         match rustix::io::read(&self.line, &mut bytes) {
             Ok(0) => false,
             Ok(count) => {
-                self.look();
+                self.check_carrier();
                 self.put(bytes.get(..count).unwrap_or_default())
             }
             Err(Errno::AGAIN | Errno::INTR) => true,
@@ -102,10 +102,10 @@ impl Reader {
 
     /// Tries to enable carrier monitoring, since arriving data show that the peer has power. This runs in the reader
     /// thread because some adapters are slow to answer, and before the data are passed on.
-    fn look(&mut self) {
+    fn check_carrier(&mut self) {
         if !self.powered.load(Ordering::Relaxed) && Instant::now() >= self.look_at {
             self.look_at = Instant::now() + LOOK_AGAIN;
-            self.powered.store(power::trust(&self.line, true), Ordering::Relaxed);
+            self.powered.store(power::monitor_carrier(&self.line, true), Ordering::Relaxed);
         }
     }
 

@@ -99,7 +99,7 @@ fn a_hang_up_is_an_error() {
 }
 
 #[test]
-fn a_line_is_trusted_with_the_first_word_and_hangs_up_when_the_signal_falls() {
+fn carrier_is_monitored_once_data_arrive() {
     let pty = Pty::open().unwrap();
     let mut link = line(&pty);
     assert!(!link.reports_power(), "nobody has spoken yet");
@@ -124,7 +124,7 @@ fn a_port_that_the_kernel_never_hangs_up_ends_when_its_signal_falls() {
     let mut link = line(&pty);
     let up = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(true));
     let signal = std::sync::Arc::clone(&up);
-    let fallen: power::Fallen = Box::new(move |_| !signal.load(Ordering::Relaxed));
+    let fallen: power::CarrierPoll = Box::new(move |_| !signal.load(Ordering::Relaxed));
     link.incoming = reader::start_asking(link.fd.try_clone().unwrap(), false, Some(fallen)).unwrap();
     for word in [&b"here"[..], b"and here"] {
         rustix::io::write(&pty.master, word).unwrap();
@@ -140,14 +140,14 @@ fn a_port_that_the_kernel_never_hangs_up_ends_when_its_signal_falls() {
 fn an_open_port_is_looked_at_without_disturbing_it() {
     let pty = Pty::open().unwrap();
     let mut link = line(&pty);
-    assert_eq!(look(&pty.path).unwrap(), None, "a pseudo terminal has no signals");
+    assert_eq!(modem_signals(&pty.path).unwrap(), None, "a pseudo terminal has no signals");
     rustix::io::write(&pty.master, b"on").unwrap();
     assert_eq!(read(&mut link), b"on");
-    assert!(look(Path::new("/dev/ttyNONE")).unwrap_err().to_string().contains("no such device"));
+    assert!(modem_signals(Path::new("/dev/ttyNONE")).unwrap_err().to_string().contains("no such device"));
 }
 
 #[test]
-fn a_dropped_line_is_closed_by_whoever_reads_it_too() {
+fn dropping_the_link_stops_its_reader_thread() {
     let pty = Pty::open().unwrap();
     let link = line(&pty);
     let Pty { master, path: _, _line: kept_open } = pty;

@@ -28,11 +28,11 @@ fn turn() -> MutexGuard<'static, ()> {
 #[test]
 fn a_caught_signal_is_read_from_the_descriptor() {
     let _turn = turn();
-    let mut signals = Signals::open(&[Signal::User1, Signal::HangUp]).unwrap();
+    let mut signals = SignalPipe::open(&[Signal::User1, Signal::HangUp]).unwrap();
     assert_eq!(signals.next(), None);
     send_to_this_thread(Signal::User1);
     // The signal may also interrupt the wait itself, which counts as nothing ready.
-    let ready = |s: &Signals| poll(&mut [PollFd::new(s, PollFlags::IN)], Some(crate::testing::LONG)).unwrap();
+    let ready = |s: &SignalPipe| poll(&mut [PollFd::new(s, PollFlags::IN)], Some(crate::testing::LONG)).unwrap();
     assert_eq!(ready(&signals), 1);
     assert_eq!(signals.next(), Some(Signal::User1));
     assert_eq!(signals.next(), None);
@@ -50,7 +50,7 @@ fn a_signal_the_parent_had_blocked_is_heard_all_the_same() {
         libc::sigfillset(&raw mut all);
         libc::pthread_sigmask(libc::SIG_SETMASK, &raw const all, std::ptr::null_mut());
     }
-    let mut signals = Signals::open(&[Signal::User2]).unwrap();
+    let mut signals = SignalPipe::open(&[Signal::User2]).unwrap();
     send_to_this_thread(Signal::User2);
     assert_eq!(signals.next(), Some(Signal::User2));
 }
@@ -60,7 +60,7 @@ fn children_have_no_signal_blocked_ignored_or_caught() {
     let _turn = turn();
     // Not CHLD: a signal stays caught, and the children of other tests would interrupt waits and fill the pipe of the next listener.
     let wanted = [Signal::Terminate, Signal::Interrupt, Signal::HangUp];
-    let _signals = Signals::open(&wanted).unwrap();
+    let _signals = SignalPipe::open(&wanted).unwrap();
     let bits = wanted.iter().fold(0, |bits, s| bits | 1_u64 << (s.number() - 1));
     // Test with and without a process group, because std may spawn differently for each.
     for own_group in [false, true] {
@@ -79,13 +79,13 @@ fn children_have_no_signal_blocked_ignored_or_caught() {
 #[test]
 fn only_one_listens_and_kill_cannot_be_caught() {
     let _turn = turn();
-    let first = Signals::open(&[Signal::User2]).unwrap();
-    assert_eq!(Signals::open(&[Signal::User2]).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+    let first = SignalPipe::open(&[Signal::User2]).unwrap();
+    assert_eq!(SignalPipe::open(&[Signal::User2]).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
     drop(first);
-    assert!(Signals::open(&[Signal::Kill]).is_err());
+    assert!(SignalPipe::open(&[Signal::Kill]).is_err());
     // The failed `open` has released the reader, and a signal that arrives without a reader is dropped.
     send_to_this_thread(Signal::User2);
-    assert_eq!(Signals::open(&[Signal::User2]).unwrap().next(), None);
+    assert_eq!(SignalPipe::open(&[Signal::User2]).unwrap().next(), None);
 }
 
 #[test]

@@ -14,14 +14,14 @@ const ROOM: usize = 64 * 1024;
 
 /// The buffers for one batch of datagrams. Only pages that have been written to are resident.
 #[derive(Debug)]
-pub struct Batch {
+pub struct DatagramBatch {
     bytes: Vec<u8>,
-    envelopes: [Envelope; DATAGRAMS],
+    envelopes: [DatagramMetadata; DATAGRAMS],
 }
 
 /// The metadata of one received datagram.
 #[derive(Debug, Default, Clone, Copy)]
-struct Envelope {
+struct DatagramMetadata {
     len: usize,
     stamp: Option<u64>,
     from: Option<SocketAddr>,
@@ -30,18 +30,18 @@ struct Envelope {
 /// An aligned buffer for control messages. A timestamp needs 32 bytes.
 #[derive(Clone, Copy)]
 #[repr(C, align(8))]
-struct Control([u8; 64]);
+struct ControlBuffer([u8; 64]);
 
-impl Default for Batch {
-    fn default() -> Batch {
-        Batch { bytes: vec![0; DATAGRAMS * ROOM], envelopes: [Envelope::default(); DATAGRAMS] }
+impl Default for DatagramBatch {
+    fn default() -> DatagramBatch {
+        DatagramBatch { bytes: vec![0; DATAGRAMS * ROOM], envelopes: [DatagramMetadata::default(); DATAGRAMS] }
     }
 }
 
-impl Batch {
+impl DatagramBatch {
     /// Receives the waiting datagrams without blocking, and returns their number.
     pub(super) fn fill(&mut self, socket: &Socket) -> io::Result<usize> {
-        let mut controls = [Control([0; 64]); DATAGRAMS];
+        let mut controls = [ControlBuffer([0; 64]); DATAGRAMS];
         let mut senders: [SockAddrStorage; DATAGRAMS] = std::array::from_fn(|_| SockAddrStorage::zeroed());
         let mut parts = [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: ROOM }; DATAGRAMS];
         // SAFETY: plain C structs of integers and pointers, for which zero is a value.
@@ -67,7 +67,7 @@ impl Batch {
             // SAFETY: the kernel has written an address of that length, or none and the length 0 into zeroed storage.
             let from = unsafe { SockAddr::new(sender, header.msg_hdr.msg_namelen) }.as_socket();
             let stamp = control.0.get(..header.msg_hdr.msg_controllen as _).and_then(stamp);
-            *envelope = Envelope { len: header.msg_len as usize, stamp, from };
+            *envelope = DatagramMetadata { len: header.msg_len as usize, stamp, from };
         }
         Ok(count)
     }

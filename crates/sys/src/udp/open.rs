@@ -10,7 +10,7 @@ const LOW_DELAY: u32 = 0x10;
 
 /// How a receiving socket shares its port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Share {
+pub(super) enum PortSharing {
     /// SO_REUSEADDR
     Address,
     /// SO_REUSEPORT too, as Heartbeat does for unicast
@@ -18,10 +18,10 @@ pub(super) enum Share {
 }
 
 /// A non-blocking socket bound to the device and to `at`, which notes when datagrams arrive.
-pub(super) fn receiver(device: &str, at: SocketAddr, share: Share) -> io::Result<Socket> {
+pub(super) fn receiver(device: &str, at: SocketAddr, share: PortSharing) -> io::Result<Socket> {
     let socket = bound(device, at)?;
     socket.set_reuse_address(true)?;
-    socket.set_reuse_port(share == Share::AddressAndPort)?;
+    socket.set_reuse_port(share == PortSharing::AddressAndPort)?;
     if at.is_ipv6() {
         // A dual-stack socket would also occupy the port of an IPv4 link.
         socket.set_only_v6(true)?;

@@ -1,7 +1,7 @@
 //! Receives datagrams with the kernel's arrival timestamps.
 
-use super::batch::{self, Batch};
-use super::{Received, would_block};
+use super::batch::{self, DatagramBatch};
+use super::{DatagramInfo, would_block};
 use crate::wait;
 use socket2::{SockFilter, Socket};
 use std::io;
@@ -15,18 +15,22 @@ const LOOPED_BACK: u32 = 5;
 /// A receiving socket. The kernel's timestamps use the wall clock, so its offset from the monotonic clock is tracked to
 /// detect steps.
 #[derive(Debug)]
-pub(super) struct Receiver {
+pub(super) struct TimestampedSocket {
     socket: Socket,
     /// The wall clock minus the monotonic clock, at the last batch.
     distance_ns: i128,
 }
 
-impl Receiver {
-    pub fn new(socket: Socket, wall_ns: u64, monotonic_ns: u64) -> Receiver {
-        Receiver { socket, distance_ns: distance(wall_ns, monotonic_ns) }
+impl TimestampedSocket {
+    pub fn new(socket: Socket, wall_ns: u64, monotonic_ns: u64) -> TimestampedSocket {
+        TimestampedSocket { socket, distance_ns: distance(wall_ns, monotonic_ns) }
     }
 
-    pub fn receive(&mut self, batch: &mut Batch, mut each: impl FnMut(&[u8], Received)) -> io::Result<bool> {
+    pub fn receive(
+        &mut self,
+        batch: &mut DatagramBatch,
+        mut each: impl FnMut(&[u8], DatagramInfo),
+    ) -> io::Result<bool> {
         let count = match batch.fill(&self.socket) {
             Ok(count) => count,
             Err(e) if would_block(&e) => return Ok(false),
@@ -36,7 +40,7 @@ impl Receiver {
         for (bytes, stamp, from) in batch.datagrams().take(count) {
             // A datagram without a sender does not come from a network.
             if let Some(from) = from {
-                each(bytes, Received { at_ns: moment(stamp), from });
+                each(bytes, DatagramInfo { at_ns: moment(stamp), from });
             }
         }
         Ok(count == batch::DATAGRAMS)
@@ -55,7 +59,7 @@ impl Receiver {
     }
 }
 
-impl AsFd for Receiver {
+impl AsFd for TimestampedSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

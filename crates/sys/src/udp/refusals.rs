@@ -13,7 +13,7 @@ const BURST: usize = 64;
 
 /// Enables the error queue. Returns false for a local destination: such datagrams arrive over loopback, miss the socket
 /// that is bound to the device, and would always be refused.
-pub(super) fn ask_for(sender: &Socket, to: SocketAddr) -> io::Result<bool> {
+pub(super) fn enable_error_queue(sender: &Socket, to: SocketAddr) -> io::Result<bool> {
     if is_own(to) {
         return Ok(false);
     }

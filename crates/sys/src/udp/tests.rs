@@ -2,27 +2,27 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::testing::{Machine, cable, in_private_network, ip, until, wait_for};
+use crate::testing::{NamespaceHost, cable, in_private_network, ip, until, wait_for};
 use crate::wait::monotonic_ns;
 use std::os::fd::AsRawFd;
 
 const PORT: u16 = 694;
 
 /// Waits for the next datagram. Polls a duplicate descriptor, because the link is borrowed mutably.
-fn next(link: &mut UdpLink) -> (Vec<u8>, Received) {
+fn next(link: &mut UdpLink) -> (Vec<u8>, DatagramInfo) {
     let fd = link.as_fd().try_clone_to_owned().unwrap();
     wait_for(&fd, || waiting(link).into_iter().next())
 }
 
 /// Empties the socket.
-fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, Received)> {
-    let (mut batch, mut all) = (Batch::default(), Vec::new());
+fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, DatagramInfo)> {
+    let (mut batch, mut all) = (DatagramBatch::default(), Vec::new());
     while link.receive(&mut batch, |bytes, received| all.push((bytes.to_vec(), received))).unwrap() {}
     all
 }
 
 /// Resends until the datagram arrives, since neighbour resolution and IPv6 take a moment after the link comes up.
-fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> Received {
+fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> DatagramInfo {
     let fd = at.as_fd().try_clone_to_owned().unwrap();
     let (bytes, got) = wait_for(&fd, || {
         if let Err(e) = from.send(words) {
@@ -35,7 +35,7 @@ fn heard(from: &UdpLink, at: &mut UdpLink, words: &[u8]) -> Received {
     got
 }
 
-fn there<T: Send + 'static>(machine: &Machine, open: impl FnOnce() -> io::Result<T> + Send + 'static) -> T {
+fn there<T: Send + 'static>(machine: &NamespaceHost, open: impl FnOnce() -> io::Result<T> + Send + 'static) -> T {
     machine.run(open).unwrap()
 }
 
@@ -60,7 +60,7 @@ fn broadcast_reaches_the_peer_and_does_not_wake_us() {
 }
 
 #[test]
-fn what_a_firewall_here_keeps_is_a_lost_datagram_and_no_dead_link() {
+fn local_firewall_drop_does_not_fail_the_link() {
     in_private_network(|| {
         let right = cable();
         let (mut ours, theirs) =
@@ -98,7 +98,7 @@ fn the_moment_is_that_of_arrival_not_of_reading() {
 fn a_stepped_wall_clock_makes_the_moment_now() {
     let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
     let second = 1_000_000_000;
-    let mut receiver = receive::Receiver::new(socket, 100 * second, 10 * second);
+    let mut receiver = receive::TimestampedSocket::new(socket, 100 * second, 10 * second);
     let stamp = |s: u64| Some(s * second);
     assert_eq!(receiver.clock(104 * second, 14 * second)(stamp(103)), 13 * second);
     // After a clock step in either direction the current time is used; later timestamps are trusted again.

@@ -15,7 +15,7 @@ fn clocks_go_forward() {
 
 #[test]
 fn a_timer_fires_at_its_moment_and_not_before() {
-    let timer = Timer::new().unwrap();
+    let timer = TimerFd::new().unwrap();
     let at = monotonic_ns() + 20_000_000;
     timer.arm(at).unwrap();
     let mut fds = [PollFd::new(&timer, PollFlags::IN)];
@@ -28,7 +28,7 @@ fn a_timer_fires_at_its_moment_and_not_before() {
 
 #[test]
 fn a_past_moment_fires_at_once() {
-    let timer = Timer::new().unwrap();
+    let timer = TimerFd::new().unwrap();
     timer.arm(0).unwrap();
     assert_eq!(poll(&mut [PollFd::new(&timer, PollFlags::IN)], LONG).unwrap(), 1);
 }

@@ -1,6 +1,6 @@
 //! Inspects a watchdog device without opening it, since opening would start it.
 
-use super::{Flaw, MAGIC_CLOSE};
+use super::{MAGIC_CLOSE, WatchdogProblem};
 use std::fs;
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -10,21 +10,21 @@ use std::path::{Path, PathBuf};
 const FIRST: u64 = libc::makedev(10, 130);
 
 /// Returns the most serious problem with a device, or `None` if none can be found.
-pub fn look(device: &Path) -> Option<Flaw> {
-    look_in(device, Path::new("/sys/class/watchdog"), Path::new("/proc"))
+pub fn inspect(device: &Path) -> Option<WatchdogProblem> {
+    inspect_in(device, Path::new("/sys/class/watchdog"), Path::new("/proc"))
 }
 
-pub(super) fn look_in(device: &Path, class: &Path, processes: &Path) -> Option<Flaw> {
+pub(super) fn inspect_in(device: &Path, class: &Path, processes: &Path) -> Option<WatchdogProblem> {
     let facts = match device.metadata() {
         Ok(facts) => facts,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Some(Flaw::Missing),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Some(WatchdogProblem::Missing),
         Err(_) => return None,
     };
     if facts.file_type().is_fifo() {
-        return Some(Flaw::Pipe);
+        return Some(WatchdogProblem::Pipe);
     }
     if !facts.file_type().is_char_device() {
-        return Some(Flaw::Other);
+        return Some(WatchdogProblem::Other);
     }
     // A driver that does not use the kernel's watchdog framework has no sysfs directory.
     let (directory, number) = entries(class).find_map(|directory| {
@@ -37,10 +37,10 @@ pub(super) fn look_in(device: &Path, class: &Path, processes: &Path) -> Option<F
     }
     let says = |name: &str| fs::read_to_string(directory.join(name)).ok().map(|text| text.trim().to_owned());
     if says("nowayout").is_some_and(|value| value == "1") {
-        return Some(Flaw::NoWayOut);
+        return Some(WatchdogProblem::NoWayOut);
     }
     let options = says("options").and_then(|text| u32::from_str_radix(text.trim_start_matches("0x"), 16).ok());
-    options.filter(|options| options & MAGIC_CLOSE == 0).map(|_| Flaw::NoMagicClose)
+    options.filter(|options| options & MAGIC_CLOSE == 0).map(|_| WatchdogProblem::NoMagicClose)
 }
 
 /// Reads the device number from the sysfs file `dev`, such as `247:0`.
@@ -51,7 +51,7 @@ fn number(directory: &Path) -> Option<u64> {
 }
 
 /// Finds another process that has the device open. Only root can see all processes.
-fn holder(processes: &Path, numbers: &[u64]) -> Option<Flaw> {
+fn holder(processes: &Path, numbers: &[u64]) -> Option<WatchdogProblem> {
     let holds = |process: &PathBuf| {
         // Stat only files in /dev: a file on a dead network mount would block.
         let device = |fd: &PathBuf| fs::read_link(fd).is_ok_and(|to| to.starts_with("/dev"));
@@ -62,7 +62,11 @@ fn holder(processes: &Path, numbers: &[u64]) -> Option<Flaw> {
     };
     let process = entries(processes).filter(holds).find(|process| !name(process).starts_with("systole"))?;
     let pid = process.file_name()?.to_string_lossy().into_owned();
-    Some(if pid == "1" { Flaw::Systemd } else { Flaw::Busy(format!("{} (process {pid})", name(&process))) })
+    Some(if pid == "1" {
+        WatchdogProblem::Systemd
+    } else {
+        WatchdogProblem::Busy(format!("{} (process {pid})", name(&process)))
+    })
 }
 
 fn name(process: &Path) -> String {

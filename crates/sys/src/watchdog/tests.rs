@@ -2,7 +2,7 @@
 //! start it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::look::look_in;
+use super::look::inspect_in;
 use super::*;
 use std::fs::{create_dir_all, write};
 use std::io::Read;
@@ -13,13 +13,17 @@ fn a_pipe_shows_what_a_device_would_get() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("watchdog");
     rustix::fs::mkfifoat(rustix::fs::CWD, &path, 0o600.into()).unwrap();
-    assert_eq!(Watchdog::open(&path, Duration::from_secs(11)).unwrap_err(), Flaw::Missing, "nobody reads it");
+    assert_eq!(
+        WatchdogDevice::open(&path, Duration::from_secs(11)).unwrap_err(),
+        WatchdogProblem::Missing,
+        "nobody reads it"
+    );
 
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     let mut reader = OpenOptions::new().read(true).custom_flags(flags).open(&path).unwrap();
-    let mut device = Watchdog::open(&path, Duration::from_secs(11)).unwrap();
+    let mut device = WatchdogDevice::open(&path, Duration::from_secs(11)).unwrap();
     assert_eq!(device.timeout(), Duration::from_secs(11));
-    assert_eq!(look(&path), Some(Flaw::Pipe));
+    assert_eq!(inspect(&path), Some(WatchdogProblem::Pipe));
     device.feed().unwrap();
     device.feed().unwrap();
     device.close().unwrap();
@@ -35,12 +39,12 @@ fn what_is_no_watchdog_is_left_alone() {
     let file = dir.path().join("disk.img");
     write(&file, "precious").unwrap();
     for (path, flaw) in [
-        (file.as_path(), Flaw::Other),
-        (Path::new("/dev/null"), Flaw::Other),
-        (dir.path(), Flaw::Other),
-        (Path::new("/nowhere"), Flaw::Missing),
+        (file.as_path(), WatchdogProblem::Other),
+        (Path::new("/dev/null"), WatchdogProblem::Other),
+        (dir.path(), WatchdogProblem::Other),
+        (Path::new("/nowhere"), WatchdogProblem::Missing),
     ] {
-        assert_eq!(Watchdog::open(path, Duration::from_secs(10)).unwrap_err(), flaw, "{}", path.display());
+        assert_eq!(WatchdogDevice::open(path, Duration::from_secs(10)).unwrap_err(), flaw, "{}", path.display());
     }
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "precious");
 }
@@ -60,7 +64,7 @@ fn each_flaw_is_seen_without_opening_the_device() {
     create_dir_all(&one).unwrap();
     // Any character device will do, since only its number is used.
     let device = Path::new("/dev/null");
-    let seen = || look_in(device, &class, &processes);
+    let seen = || inspect_in(device, &class, &processes);
     assert_eq!(seen(), None, "the device has no sysfs entry");
 
     write(one.join("dev"), "1:3\n").unwrap();
@@ -68,9 +72,9 @@ fn each_flaw_is_seen_without_opening_the_device() {
     write(one.join("options"), "0x8180\n").unwrap();
     assert_eq!(seen(), None);
     write(one.join("options"), "0x8080\n").unwrap();
-    assert_eq!(seen(), Some(Flaw::NoMagicClose));
+    assert_eq!(seen(), Some(WatchdogProblem::NoMagicClose));
     write(one.join("nowayout"), "1\n").unwrap();
-    assert_eq!(seen(), Some(Flaw::NoWayOut));
+    assert_eq!(seen(), Some(WatchdogProblem::NoWayOut));
 
     let process = |pid: &str, name: &str| {
         create_dir_all(processes.join(pid).join("fd")).unwrap();
@@ -78,13 +82,13 @@ fn each_flaw_is_seen_without_opening_the_device() {
         symlink(device, processes.join(pid).join("fd/7")).unwrap();
     };
     process("40", "systoled");
-    assert_eq!(seen(), Some(Flaw::NoWayOut), "use by systoled is not a conflict");
+    assert_eq!(seen(), Some(WatchdogProblem::NoWayOut), "use by systoled is not a conflict");
     process("41", "wd_keepalive");
-    assert_eq!(seen(), Some(Flaw::Busy("wd_keepalive (process 41)".into())));
+    assert_eq!(seen(), Some(WatchdogProblem::Busy("wd_keepalive (process 41)".into())));
     std::fs::remove_dir_all(processes.join("41")).unwrap();
     process("1", "systemd");
-    assert_eq!(seen(), Some(Flaw::Systemd));
+    assert_eq!(seen(), Some(WatchdogProblem::Systemd));
 
-    assert_eq!(look_in(Path::new("/nowhere"), &class, &processes), Some(Flaw::Missing));
-    assert_eq!(look_in(dir.path(), &class, &processes), Some(Flaw::Other));
+    assert_eq!(inspect_in(Path::new("/nowhere"), &class, &processes), Some(WatchdogProblem::Missing));
+    assert_eq!(inspect_in(dir.path(), &class, &processes), Some(WatchdogProblem::Other));
 }

@@ -5,7 +5,7 @@
 use anyhow::{Result, bail};
 use std::path::PathBuf;
 use std::process::Command;
-use systole_lab::Stop;
+use systole_lab::StopSignal;
 
 pub mod peer;
 mod plan;
@@ -17,8 +17,8 @@ mod scenario;
 pub mod setup;
 mod workers;
 
-use results::Results;
-use setup::Setup;
+use results::ResultsFile;
+use setup::PairSetup;
 
 /// The command-line options.
 #[derive(Debug, Clone)]
@@ -43,9 +43,9 @@ pub struct FailoverOptions {
 ///
 /// # Errors
 /// Fails if interrupted, if the options select nothing, if a product is not installed, or if a file cannot be written.
-pub fn failover(options: &FailoverOptions, stop: &Stop) -> Result<bool> {
+pub fn failover(options: &FailoverOptions, stop: &StopSignal) -> Result<bool> {
     let plan = plan::plan(options)?;
-    let mut results = Results::open(&options.results)?;
+    let mut results = ResultsFile::open(&options.results)?;
     let mut whole = true;
     if !options.report_only {
         for peer in plan.iter().map(|planned| planned.setup.peer) {
@@ -61,7 +61,7 @@ pub fn failover(options: &FailoverOptions, stop: &Stop) -> Result<bool> {
 }
 
 /// Returns the version of Systole, or of another product's Debian packages.
-fn version(setup: &Setup) -> String {
+fn version(setup: &PairSetup) -> String {
     let packages = setup.peer.packages();
     if packages.is_empty() {
         let build = if cfg!(debug_assertions) { "debug" } else { "release" };

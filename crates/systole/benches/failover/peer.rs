@@ -1,10 +1,10 @@
 //! The interface through which scenarios configure, start, query and stop a product on one node.
 
-use super::setup::{Peer, Setup};
+use super::setup::{PairSetup, ProductKind};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use std::fmt::Debug;
-use systole_lab::{NAMES, Node, Process, last_lines};
+use systole_lab::{LabNode, LabProcess, NAMES, last_lines};
 
 mod heartbeat;
 mod keepalived;
@@ -17,31 +17,31 @@ pub trait Product: Debug {
     ///
     /// # Errors
     /// A file cannot be written.
-    fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()>;
+    fn prepare(&mut self, node: &LabNode, setup: &PairSetup) -> Result<()>;
 
     /// Starts the product without waiting for it.
     ///
     /// # Errors
     /// Fails with the product's output if it does not start.
-    fn start(&mut self, node: &Node) -> Result<()>;
+    fn start(&mut self, node: &LabNode) -> Result<()>;
 
     /// Returns whether the product reports both nodes as healthy.
     ///
     /// # Errors
     /// Fails if the product has exited or cannot be queried.
-    fn ready(&mut self, node: &Node) -> Result<bool>;
+    fn ready(&mut self, node: &LabNode) -> Result<bool>;
 
     /// Requests a switchover as the product's manual describes. May return before it is complete.
     ///
     /// # Errors
     /// Fails if the product refuses.
-    fn leave(&mut self, node: &Node) -> Result<()>;
+    fn leave(&mut self, node: &LabNode) -> Result<()>;
 
     /// Undoes any lasting effect of [`Product::leave`], such as standby mode.
     ///
     /// # Errors
     /// Fails if the product refuses.
-    fn welcome(&mut self, _node: &Node) -> Result<()> {
+    fn welcome(&mut self, _node: &LabNode) -> Result<()> {
         Ok(())
     }
 
@@ -52,7 +52,7 @@ pub trait Product: Debug {
     fn lost_power(&mut self);
 
     /// Returns the end of the product's log, for error messages.
-    fn words(&self, node: &Node) -> String;
+    fn words(&self, node: &LabNode) -> String;
 
     /// Returns the size of the product's log in bytes, or 0 if that is not measured.
     fn logged(&self) -> u64 {
@@ -61,22 +61,22 @@ pub trait Product: Debug {
 }
 
 /// Creates the driver for the product of `setup`.
-pub fn product(setup: &Setup) -> Box<dyn Product> {
+pub fn product(setup: &PairSetup) -> Box<dyn Product> {
     match setup.peer {
-        Peer::Systole | Peer::SystoleWarm => Box::new(systole::Systole::default()),
-        Peer::Heartbeat => Box::new(heartbeat::Heartbeat),
-        Peer::Keepalived => Box::new(keepalived::Keepalived::default()),
-        Peer::Pacemaker => Box::new(pacemaker::Pacemaker::default()),
+        ProductKind::Systole | ProductKind::SystoleWarm => Box::new(systole::Systole::default()),
+        ProductKind::Heartbeat => Box::new(heartbeat::Heartbeat),
+        ProductKind::Keepalived => Box::new(keepalived::Keepalived::default()),
+        ProductKind::Pacemaker => Box::new(pacemaker::Pacemaker::default()),
     }
 }
 
 /// Returns a message if a program that `peer` needs is not installed.
-pub fn missing(peer: Peer) -> Option<String> {
+pub fn missing(peer: ProductKind) -> Option<String> {
     let files: &[&str] = match peer {
-        Peer::Systole | Peer::SystoleWarm => &[],
-        Peer::Heartbeat => &["/usr/libexec/heartbeat/heartbeat", "/etc/init.d/heartbeat"],
-        Peer::Keepalived => &["/usr/sbin/keepalived", "/usr/bin/pgrep"],
-        Peer::Pacemaker => &["/usr/sbin/corosync", "/usr/sbin/pacemakerd", "/usr/sbin/crm_mon", "/usr/bin/curl"],
+        ProductKind::Systole | ProductKind::SystoleWarm => &[],
+        ProductKind::Heartbeat => &["/usr/libexec/heartbeat/heartbeat", "/etc/init.d/heartbeat"],
+        ProductKind::Keepalived => &["/usr/sbin/keepalived", "/usr/bin/pgrep"],
+        ProductKind::Pacemaker => &["/usr/sbin/corosync", "/usr/sbin/pacemakerd", "/usr/sbin/crm_mon", "/usr/bin/curl"],
     };
     let all = files.iter().chain(&["/usr/sbin/apache2", "/usr/sbin/nft"]);
     let path = all.into_iter().find(|path| !std::path::Path::new(**path).exists())?;
@@ -90,18 +90,18 @@ pub fn signal(pids: &[u32], signal: Signal) -> Result<()> {
 }
 
 /// The name of the other machine.
-fn other(node: &Node) -> &'static str {
+fn other(node: &LabNode) -> &'static str {
     if node.name() == NAMES[0] { NAMES[1] } else { NAMES[0] }
 }
 
 /// The last lines of a running program's log.
-fn tail(process: Option<&Process>) -> String {
+fn tail(process: Option<&LabProcess>) -> String {
     let text = process.and_then(|process| std::fs::read_to_string(process.log()).ok()).unwrap_or_default();
     last_lines(&text, 25)
 }
 
 /// Returns the process, or an error if it was not started or has exited.
-fn alive<'p>(process: &'p mut Option<Process>, what: &str) -> Result<&'p mut Process> {
+fn alive<'p>(process: &'p mut Option<LabProcess>, what: &str) -> Result<&'p mut LabProcess> {
     let process = process.as_mut().with_context(|| format!("{what} was not started"))?;
     if process.running() { Ok(process) } else { bail!("{what} exited unexpectedly") }
 }

@@ -1,9 +1,9 @@
 //! Selects the cases to run, and decides their order, repetitions and parallelism.
 
 use super::FailoverOptions;
-use super::results::{Case, Results};
-use super::scenario::{self, Company, Scenario};
-use super::setup::{Peer, Profile, Setup};
+use super::results::{BenchmarkCase, ResultsFile};
+use super::scenario::{self, BenchmarkScenario, Parallelism};
+use super::setup::{PairSetup, ProductKind, TimerProfile};
 use anyhow::{Result, bail};
 use std::collections::BTreeSet;
 
@@ -21,34 +21,34 @@ const START: u64 = 20;
 
 /// One case and its set-up.
 #[derive(Debug, Clone)]
-pub struct Planned {
-    pub case: Case,
-    pub setup: Setup,
-    pub scenario: &'static Scenario,
+pub struct PlannedCase {
+    pub case: BenchmarkCase,
+    pub setup: PairSetup,
+    pub scenario: &'static BenchmarkScenario,
     runs: u32,
     /// The estimated duration of one run.
     run_seconds: u64,
 }
 
-impl Planned {
+impl PlannedCase {
     /// Returns the number of runs that the results do not have yet.
-    pub fn lacking(&self, results: &Results) -> u32 {
+    pub fn lacking(&self, results: &ResultsFile) -> u32 {
         self.runs.saturating_sub(u32::try_from(results.done(&self.case)).unwrap_or(u32::MAX))
     }
 
     /// Returns the stage of this case. Timed cases run first, then the parallel ones of each profile.
-    fn stage(&self) -> (Company, Option<Profile>) {
+    fn stage(&self) -> (Parallelism, Option<TimerProfile>) {
         let company = self.company();
-        (company, (company == Company::Others).then_some(self.setup.profile))
+        (company, (company == Parallelism::Others).then_some(self.setup.profile))
     }
 
     /// Returns what may run in parallel with this case.
-    pub fn company(&self) -> Company {
+    pub fn company(&self) -> Parallelism {
         self.scenario.company(self.setup.peer)
     }
 
     /// Estimates the duration of the missing runs.
-    fn seconds(&self, results: &Results) -> u64 {
+    fn seconds(&self, results: &ResultsFile) -> u64 {
         u64::from(self.lacking(results)) * self.run_seconds
     }
 
@@ -63,11 +63,11 @@ impl Planned {
 ///
 /// # Errors
 /// Fails if a name is unknown, or if the selection is empty.
-pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
+pub fn plan(options: &FailoverOptions) -> Result<Vec<PlannedCase>> {
     let known = |word: &str| {
         scenario::find(word).is_some()
-            || Peer::ALL.iter().any(|peer| peer.word() == word)
-            || Profile::ALL.iter().any(|profile| profile.word() == word)
+            || ProductKind::ALL.iter().any(|peer| peer.word() == word)
+            || TimerProfile::ALL.iter().any(|profile| profile.word() == word)
     };
     if let Some(word) = options.only.iter().find(|word| !known(word)) {
         bail!("unknown product, profile or scenario {word:?}; choose from:\n{}", words());
@@ -76,16 +76,16 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
         let named = || options.only.iter().filter(|only| kind.contains(&only.as_str()));
         named().next().is_none() || named().any(|only| only == word)
     };
-    let peers = Peer::ALL.map(Peer::word);
-    let profiles = Profile::ALL.map(Profile::word);
+    let peers = ProductKind::ALL.map(ProductKind::word);
+    let profiles = TimerProfile::ALL.map(TimerProfile::word);
     let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.word).collect();
     let select = if options.short { short_case } else { whole_case };
     let mut plan = Vec::new();
     for scenario in scenario::ALL.iter().filter(|scenario| wanted(&scenarios, scenario.word)) {
-        for peer in Peer::ALL.into_iter().filter(|peer| wanted(&peers, peer.word())) {
+        for peer in ProductKind::ALL.into_iter().filter(|peer| wanted(&peers, peer.word())) {
             for profile in peer.profiles().iter().filter(|profile| wanted(&profiles, profile.word())) {
                 if let Some(planned) = select(scenario, peer, *profile) {
-                    plan.push(Planned { runs: options.runs.unwrap_or(planned.runs), ..planned });
+                    plan.push(PlannedCase { runs: options.runs.unwrap_or(planned.runs), ..planned });
                 }
             }
         }
@@ -100,17 +100,19 @@ pub fn plan(options: &FailoverOptions) -> Result<Vec<Planned>> {
 }
 
 /// Returns a case of the short comparison, if it has this one. Every product gets a single Ethernet link.
-fn short_case(scenario: &'static Scenario, peer: Peer, profile: Profile) -> Option<Planned> {
+fn short_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
     let &(word, runs, run_seconds) = SHORT.iter().find(|(word, ..)| *word == scenario.word)?;
     let included = match (profile, peer) {
-        (Profile::Default, Peer::Systole | Peer::Keepalived | Peer::Pacemaker) => true,
-        (Profile::Fast, Peer::SystoleWarm | Peer::Keepalived) => matches!(word, "power-cut" | "idle"),
+        (TimerProfile::Default, ProductKind::Systole | ProductKind::Keepalived | ProductKind::Pacemaker) => true,
+        (TimerProfile::Fast, ProductKind::SystoleWarm | ProductKind::Keepalived) => {
+            matches!(word, "power-cut" | "idle")
+        }
         _ => false,
     };
     if !included {
         return None;
     }
-    let setup = Setup {
+    let setup = PairSetup {
         peer,
         profile,
         fastest: false,
@@ -120,24 +122,24 @@ fn short_case(scenario: &'static Scenario, peer: Peer, profile: Profile) -> Opti
         quiet_week: false,
         more_addresses: 0,
     };
-    let case = Case { scenario: word.to_owned(), profile, peer };
-    Some(Planned { case, setup, scenario, runs, run_seconds })
+    let case = BenchmarkCase { scenario: word.to_owned(), profile, peer };
+    Some(PlannedCase { case, setup, scenario, runs, run_seconds })
 }
 
 /// Returns a case of the whole comparison, if the scenario applies. Quick timed cases run three times.
-fn whole_case(scenario: &'static Scenario, peer: Peer, profile: Profile) -> Option<Planned> {
+fn whole_case(scenario: &'static BenchmarkScenario, peer: ProductKind, profile: TimerProfile) -> Option<PlannedCase> {
     let setup = scenario.setup(peer, profile)?;
     let run_seconds = scenario.seconds(&setup);
-    let runs = if scenario.company(peer) == Company::Alone && run_seconds <= 25 { 3 } else { 1 };
-    let case = Case { scenario: scenario.word.to_owned(), profile, peer };
-    Some(Planned { case, setup, scenario, runs, run_seconds })
+    let runs = if scenario.company(peer) == Parallelism::Alone && run_seconds <= 25 { 3 } else { 1 };
+    let case = BenchmarkCase { scenario: scenario.word.to_owned(), profile, peer };
+    Some(PlannedCase { case, setup, scenario, runs, run_seconds })
 }
 
 /// Returns the consecutive stages of a plan, each with the number of labs that may run in parallel.
-pub fn stages(plan: &[Planned], cores: usize) -> impl Iterator<Item = (usize, &[Planned])> {
+pub fn stages(plan: &[PlannedCase], cores: usize) -> impl Iterator<Item = (usize, &[PlannedCase])> {
     plan.chunk_by(|one, next| one.stage() == next.stage()).filter_map(move |stage| {
         let (company, profile) = stage.first()?.stage();
-        Some((abreast(company, profile, cores), stage))
+        Some((parallel_labs(company, profile, cores), stage))
     })
 }
 
@@ -147,47 +149,47 @@ pub fn cores() -> usize {
 }
 
 /// Returns the number of labs that may run in parallel.
-pub fn abreast(company: Company, profile: Option<Profile>, cores: usize) -> usize {
+pub fn parallel_labs(company: Parallelism, profile: Option<TimerProfile>, cores: usize) -> usize {
     let labs = match (company, profile) {
-        (Company::Alone, _) => 1,
+        (Parallelism::Alone, _) => 1,
         // A heartbeat that a busy core delays by 20 ms would count against its product.
-        (Company::Scripts, _) | (_, Some(Profile::Fast)) => cores,
-        (Company::Others, _) => cores * 5 / 2,
+        (Parallelism::Scripts, _) | (_, Some(TimerProfile::Fast)) => cores,
+        (Parallelism::Others, _) => cores * 5 / 2,
     };
-    labs.clamp(1, Peer::ALL.len())
+    labs.clamp(1, ProductKind::ALL.len())
 }
 
 /// Takes the first waiting case that fits the worker's current set-up `own`, or else the first of all.
-pub fn next<'p>(waiting: &mut Vec<&'p Planned>, own: Option<Setup>) -> Option<&'p Planned> {
+pub fn next<'p>(waiting: &mut Vec<&'p PlannedCase>, own: Option<PairSetup>) -> Option<&'p PlannedCase> {
     let place = waiting.iter().position(|planned| Some(planned.setup) == own).unwrap_or(0);
     (place < waiting.len()).then(|| waiting.remove(place))
 }
 
 /// Formats the estimated duration of the missing runs.
-pub fn duration(plan: &[Planned], results: &Results) -> String {
+pub fn duration(plan: &[PlannedCase], results: &ResultsFile) -> String {
     match minutes(plan, results, cores()) {
         minutes @ 0..90 => format!("{minutes} min"),
         minutes => format!("{} h {} min", minutes / 60, minutes % 60),
     }
 }
 
-fn minutes(plan: &[Planned], results: &Results, cores: usize) -> u64 {
+fn minutes(plan: &[PlannedCase], results: &ResultsFile, cores: usize) -> u64 {
     let seconds = stages(plan, cores).map(|(abreast, stage)| stage_seconds(abreast, stage, results));
     seconds.sum::<u64>().div_ceil(60)
 }
 
 /// Estimates a stage's duration, assuming that cases spread evenly over the labs. A single case is never split.
-fn stage_seconds(abreast: usize, stage: &[Planned], results: &Results) -> u64 {
-    let lacking: Vec<&Planned> = stage.iter().filter(|planned| planned.lacking(results) > 0).collect();
-    let setups: BTreeSet<Setup> = lacking.iter().map(|planned| planned.setup).collect();
+fn stage_seconds(abreast: usize, stage: &[PlannedCase], results: &ResultsFile) -> u64 {
+    let lacking: Vec<&PlannedCase> = stage.iter().filter(|planned| planned.lacking(results) > 0).collect();
+    let setups: BTreeSet<PairSetup> = lacking.iter().map(|planned| planned.setup).collect();
     let all = lacking.iter().map(|planned| planned.seconds(results)).sum::<u64>() + START * setups.len() as u64;
     let longest = lacking.iter().map(|planned| planned.seconds(results) + START).max();
     all.div_ceil(abreast as u64).max(longest.unwrap_or(0))
 }
 
 fn words() -> String {
-    let peers = Peer::ALL.map(Peer::word).join(" ");
-    let profiles = Profile::ALL.map(Profile::word).join(" ");
+    let peers = ProductKind::ALL.map(ProductKind::word).join(" ");
+    let profiles = TimerProfile::ALL.map(TimerProfile::word).join(" ");
     let scenarios: Vec<&str> = scenario::ALL.iter().map(|scenario| scenario.word).collect();
     format!("  products: {peers}\n  profiles: {profiles}\n  scenarios: {}", scenarios.join(" "))
 }

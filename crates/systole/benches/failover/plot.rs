@@ -1,9 +1,9 @@
 //! Draws SVG bar charts of outages, split brains and needless moves for each profile, on logarithmic scales.
 
 use super::report::number;
-use super::results::{Results, median, values};
-use super::scenario::{self, Scenario};
-use super::setup::{Peer, Profile};
+use super::results::{ResultsFile, median, values};
+use super::scenario::{self, BenchmarkScenario};
+use super::setup::{ProductKind, TimerProfile};
 use std::fmt::Write as _;
 
 /// The left edge, maximum length and height of the bars.
@@ -14,7 +14,7 @@ const BAR: f64 = 13.0;
 const DECADES: f64 = 5.0;
 
 /// The quantity that one plot shows.
-struct Kind {
+struct PlotKind {
     value: &'static str,
     title: &'static str,
     unit: &'static str,
@@ -22,15 +22,15 @@ struct Kind {
     least: f64,
 }
 
-const KINDS: [Kind; 4] = [
-    Kind { value: "outage_s", title: "longest outage", unit: " s", least: 0.001 },
-    Kind { value: "two_s", title: "duration of the split brain", unit: " s", least: 0.001 },
-    Kind { value: "moves", title: "needless moves", unit: "", least: 0.1 },
-    Kind { value: "cut_to_last_s", title: "from the power failure to the last address", unit: " s", least: 0.001 },
+const KINDS: [PlotKind; 4] = [
+    PlotKind { value: "outage_s", title: "longest outage", unit: " s", least: 0.001 },
+    PlotKind { value: "two_s", title: "duration of the split brain", unit: " s", least: 0.001 },
+    PlotKind { value: "moves", title: "needless moves", unit: "", least: 0.1 },
+    PlotKind { value: "cut_to_last_s", title: "from the power failure to the last address", unit: " s", least: 0.001 },
 ];
 
 /// One bar.
-struct Entry {
+struct PlotBar {
     name: String,
     colour: &'static str,
     middle: f64,
@@ -43,11 +43,11 @@ struct Entry {
 }
 
 /// File name, title and drawing of each plot for which there is a value.
-pub fn all(results: &Results) -> Vec<(String, String, String)> {
+pub fn all(results: &ResultsFile) -> Vec<(String, String, String)> {
     let mut plots = Vec::new();
-    for profile in Profile::ALL {
+    for profile in TimerProfile::ALL {
         for kind in &KINDS {
-            let groups: Vec<(&str, Vec<Entry>)> = scenario::ALL
+            let groups: Vec<(&str, Vec<PlotBar>)> = scenario::ALL
                 .iter()
                 .filter(|scenario| scenario.shown == kind.value)
                 .map(|scenario| (scenario.title, entries(scenario, profile, kind, results)))
@@ -64,30 +64,35 @@ pub fn all(results: &Results) -> Vec<(String, String, String)> {
     plots
 }
 
-fn entries(scenario: &Scenario, profile: Profile, kind: &Kind, results: &Results) -> Vec<Entry> {
-    let entry = |peer: Peer| {
-        let own = if peer.profiles().contains(&profile) { profile } else { Profile::Default };
+fn entries(
+    scenario: &BenchmarkScenario,
+    profile: TimerProfile,
+    kind: &PlotKind,
+    results: &ResultsFile,
+) -> Vec<PlotBar> {
+    let entry = |peer: ProductKind| {
+        let own = if peer.profiles().contains(&profile) { profile } else { TimerProfile::Default };
         let of = |value: &str| values(results, peer, own, scenario.word, value);
         let found = of(kind.value);
         let name = if own == profile { peer.title().to_owned() } else { format!("{} ({})", peer.title(), own.word()) };
         let open = kind.value == "outage_s" && !of("open").is_empty();
         let (middle, least, most) = (median(&found)?, *found.first()?, *found.last()?);
-        Some(Entry { name, colour: colour(peer), own: own == profile, middle, least, most, open })
+        Some(PlotBar { name, colour: colour(peer), own: own == profile, middle, least, most, open })
     };
-    Peer::ALL.into_iter().filter_map(entry).collect()
+    ProductKind::ALL.into_iter().filter_map(entry).collect()
 }
 
-fn colour(peer: Peer) -> &'static str {
+fn colour(peer: ProductKind) -> &'static str {
     match peer {
-        Peer::Systole => "#c0392b",
-        Peer::SystoleWarm => "#e67e22",
-        Peer::Heartbeat => "#7f8c8d",
-        Peer::Keepalived => "#2980b9",
-        Peer::Pacemaker => "#8e44ad",
+        ProductKind::Systole => "#c0392b",
+        ProductKind::SystoleWarm => "#e67e22",
+        ProductKind::Heartbeat => "#7f8c8d",
+        ProductKind::Keepalived => "#2980b9",
+        ProductKind::Pacemaker => "#8e44ad",
     }
 }
 
-fn draw(title: &str, kind: &Kind, groups: &[(&str, Vec<Entry>)]) -> String {
+fn draw(title: &str, kind: &PlotKind, groups: &[(&str, Vec<PlotBar>)]) -> String {
     let rows: usize = groups.iter().map(|(_, entries)| entries.len() + 2).sum();
     let (width, height) = (LEFT + LONGEST + 170.0, 60.0 + rows as f64 * (BAR + 3.0));
     let mut text = format!(
@@ -119,8 +124,8 @@ fn draw(title: &str, kind: &Kind, groups: &[(&str, Vec<Entry>)]) -> String {
 }
 
 /// Draws a label, a bar up to the median, a line from minimum to maximum, and the value.
-fn bar(entry: &Entry, kind: &Kind, y: f64) -> String {
-    let Entry { name, colour, .. } = entry;
+fn bar(entry: &PlotBar, kind: &PlotKind, y: f64) -> String {
+    let PlotBar { name, colour, .. } = entry;
     let [end, low, high] = [entry.middle, entry.least, entry.most].map(|value| place(value, kind.least));
     let (centre, base) = (y + BAR / 2.0, y + BAR - 2.0);
     let end_seen = if entry.open { ", no recovery" } else { "" };

@@ -1,11 +1,11 @@
 //! Writes the Markdown report, with a table for each profile. See plot.rs for the charts.
 
 use super::FailoverOptions;
-use super::plan::{self, Planned};
+use super::plan::{self, PlannedCase};
 use super::plot;
-use super::results::{Case, RESTLESS, Record, Results, median, values};
-use super::scenario::{self, Company, Scenario};
-use super::setup::{Peer, Profile};
+use super::results::{BenchmarkCase, ResultsFile, RunRecord, UNSTABLE, median, values};
+use super::scenario::{self, BenchmarkScenario, Parallelism};
+use super::setup::{ProductKind, TimerProfile};
 use anyhow::{Context, Result};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -14,7 +14,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails if a file cannot be written.
-pub fn write(options: &FailoverOptions, plan: &[Planned], results: &Results) -> Result<()> {
+pub fn write(options: &FailoverOptions, plan: &[PlannedCase], results: &ResultsFile) -> Result<()> {
     let document = &options.document;
     let name = document.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
     let directory = document.with_file_name(&name);
@@ -34,9 +34,10 @@ fn put(path: &Path, text: &str) -> Result<()> {
     std::fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
-fn tables(results: &Results) -> String {
+fn tables(results: &ResultsFile) -> String {
     let mut text = preface(results);
-    for profile in Profile::ALL.into_iter().filter(|profile| results.records.iter().any(|r| r.case.profile == *profile))
+    for profile in
+        TimerProfile::ALL.into_iter().filter(|profile| results.records.iter().any(|r| r.case.profile == *profile))
     {
         let _ = write!(text, "\n### Profile {}\n\n", profile.word());
         text.push_str(&table(profile, results));
@@ -44,7 +45,7 @@ fn tables(results: &Results) -> String {
     text
 }
 
-fn preface(results: &Results) -> String {
+fn preface(results: &ResultsFile) -> String {
     let cores = plan::cores();
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let mut versions: Vec<&str> = results.records.iter().map(|record| record.version.as_str()).collect();
@@ -52,8 +53,8 @@ fn preface(results: &Results) -> String {
     versions.dedup();
     let debug = versions.iter().any(|version| version.contains("debug build"));
     let warning = if debug { "**Made with a debug build: not to be published.** " } else { "" };
-    let [at_once, fast] =
-        [Profile::Default, Profile::Fast].map(|profile| plan::abreast(Company::Others, Some(profile), cores));
+    let [at_once, fast] = [TimerProfile::Default, TimerProfile::Fast]
+        .map(|profile| plan::parallel_labs(Parallelism::Others, Some(profile), cores));
     format!(
         "{warning}Linux {}, {cores} processor cores; {}. Values are medians, with minimum and maximum in \
          brackets, in seconds unless noted.\n\nRows marked \u{2225} ran in parallel, up to {at_once} labs at \
@@ -61,14 +62,14 @@ fn preface(results: &Results) -> String {
          machine at the start of a run.\n",
         kernel.trim(),
         versions.join("; "),
-        load(results, Company::Others),
-        load(results, Company::Alone),
+        load(results, Parallelism::Others),
+        load(results, Parallelism::Alone),
     )
 }
 
 /// Formats the host's load average at the start of the runs of this kind.
-fn load(results: &Results, company: Company) -> String {
-    let of = |record: &&Record| {
+fn load(results: &ResultsFile, company: Parallelism) -> String {
+    let of = |record: &&RunRecord| {
         scenario::find(&record.case.scenario).is_some_and(|found| found.company(record.case.peer) == company)
     };
     let mut loads: Vec<f64> = results.records.iter().filter(of).map(|record| record.load).collect();
@@ -79,19 +80,19 @@ fn load(results: &Results, company: Company) -> String {
 }
 
 /// Returns `profile` if the product has it, and otherwise its default profile.
-fn own(peer: Peer, profile: Profile) -> Profile {
-    if peer.profiles().contains(&profile) { profile } else { Profile::Default }
+fn own(peer: ProductKind, profile: TimerProfile) -> TimerProfile {
+    if peer.profiles().contains(&profile) { profile } else { TimerProfile::Default }
 }
 
 /// Returns the products that have results, each with the profile that its column shows.
-fn columns(profile: Profile, results: &Results) -> Vec<(Peer, Profile)> {
-    let measured = |column: &(Peer, Profile)| {
+fn columns(profile: TimerProfile, results: &ResultsFile) -> Vec<(ProductKind, TimerProfile)> {
+    let measured = |column: &(ProductKind, TimerProfile)| {
         results.records.iter().any(|record| (record.case.peer, record.case.profile) == *column)
     };
-    Peer::ALL.into_iter().map(|peer| (peer, own(peer, profile))).filter(measured).collect()
+    ProductKind::ALL.into_iter().map(|peer| (peer, own(peer, profile))).filter(measured).collect()
 }
 
-fn table(profile: Profile, results: &Results) -> String {
+fn table(profile: TimerProfile, results: &ResultsFile) -> String {
     let columns = columns(profile, results);
     let mut text = "| what |".to_owned();
     for (peer, own) in &columns {
@@ -103,7 +104,7 @@ fn table(profile: Profile, results: &Results) -> String {
         let cells: Vec<String> = columns.iter().map(|(peer, own)| cell(scenario, *peer, *own, results)).collect();
         // Skip a row that would only repeat the default profile's values.
         if columns.iter().zip(&cells).any(|((_, own), cell)| *own == profile && cell != "-") {
-            let mark = if scenario.company(Peer::Systole) == Company::Others { " \u{2225}" } else { "" };
+            let mark = if scenario.company(ProductKind::Systole) == Parallelism::Others { " \u{2225}" } else { "" };
             let _ = writeln!(text, "| {}{mark} | {} |", scenario.title, cells.join(" | "));
         }
     }
@@ -111,9 +112,9 @@ fn table(profile: Profile, results: &Results) -> String {
 }
 
 /// Formats the results of one case.
-fn cell(scenario: &Scenario, peer: Peer, profile: Profile, results: &Results) -> String {
+fn cell(scenario: &BenchmarkScenario, peer: ProductKind, profile: TimerProfile, results: &ResultsFile) -> String {
     let of = |name: &str| values(results, peer, profile, scenario.word, name);
-    if let Some(within) = of(RESTLESS).last() {
+    if let Some(within) = of(UNSTABLE).last() {
         return format!("**not stable** within {} s", number(*within));
     }
     if of("outage_s").is_empty() && of(scenario.shown).is_empty() {
@@ -185,8 +186,9 @@ pub fn number(value: f64) -> String {
 }
 
 /// Lists the cases without a result, with the error if a run failed.
-fn missing(plan: &[Planned], results: &Results) -> String {
-    let measured = |case: &Case| results.records.iter().any(|record| record.case == *case && record.error.is_none());
+fn missing(plan: &[PlannedCase], results: &ResultsFile) -> String {
+    let measured =
+        |case: &BenchmarkCase| results.records.iter().any(|record| record.case == *case && record.error.is_none());
     let absent = plan.iter().filter(|planned| !measured(&planned.case));
     let lines: String = absent
         .map(|planned| {

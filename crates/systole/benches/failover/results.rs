@@ -1,6 +1,6 @@
 //! Stores the raw results as JSON lines. Each run is appended at once, so that an interrupted comparison can resume.
 
-use super::setup::{Peer, Profile};
+use super::setup::{ProductKind, TimerProfile};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 
 /// A combination of scenario, profile and product.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Case {
+pub struct BenchmarkCase {
     pub scenario: String,
-    pub profile: Profile,
-    pub peer: Peer,
+    pub profile: TimerProfile,
+    pub peer: ProductKind,
 }
 
 /// One run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Record {
+pub struct RunRecord {
     #[serde(flatten)]
-    pub case: Case,
+    pub case: BenchmarkCase,
     /// The number of the run, starting at 1.
     pub run: u32,
     /// Seconds since 1970.
@@ -29,7 +29,7 @@ pub struct Record {
     pub version: String,
     /// Load of the last minute when the run began.
     pub load: f64,
-    /// The measurements by name; each name ends with its unit. After an error, this is empty or has only [`RESTLESS`].
+    /// The measurements by name; each name ends with its unit. After an error, this is empty or has only [`UNSTABLE`].
     pub values: BTreeMap<String, f64>,
     /// Why nothing was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -38,27 +38,27 @@ pub struct Record {
 
 /// The name of the value that records how long a product was awaited that never became stable. That counts as its
 /// result.
-pub const RESTLESS: &str = "restless_s";
+pub const UNSTABLE: &str = "restless_s";
 
-impl Record {
+impl RunRecord {
     pub fn is_final(&self) -> bool {
-        self.error.is_none() || self.values.contains_key(RESTLESS)
+        self.error.is_none() || self.values.contains_key(UNSTABLE)
     }
 }
 
 /// The results file and its records.
 #[derive(Debug)]
-pub struct Results {
+pub struct ResultsFile {
     path: PathBuf,
-    pub records: Vec<Record>,
+    pub records: Vec<RunRecord>,
 }
 
-impl Results {
+impl ResultsFile {
     /// Reads the existing results, and removes an incomplete last line left by a killed run.
     ///
     /// # Errors
     /// Fails if the file cannot be read or parsed.
-    pub fn open(path: &Path) -> Result<Results> {
+    pub fn open(path: &Path) -> Result<ResultsFile> {
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
@@ -75,11 +75,11 @@ impl Results {
         if !rest.is_empty() {
             std::fs::write(path, lines).with_context(|| format!("cannot repair {}", path.display()))?;
         }
-        Ok(Results { path: path.to_owned(), records })
+        Ok(ResultsFile { path: path.to_owned(), records })
     }
 
     /// Counts the completed runs of a case. Failed runs do not count, so they are repeated.
-    pub fn done(&self, case: &Case) -> usize {
+    pub fn done(&self, case: &BenchmarkCase) -> usize {
         self.records.iter().filter(|record| record.case == *case && record.is_final()).count()
     }
 
@@ -87,7 +87,7 @@ impl Results {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn add(&mut self, record: Record) -> Result<()> {
+    pub fn add(&mut self, record: RunRecord) -> Result<()> {
         let mut line = serde_json::to_string(&record)?;
         line.push('\n');
         if let Some(parent) = self.path.parent() {
@@ -101,8 +101,14 @@ impl Results {
 }
 
 /// Returns one measurement of all runs of a case, sorted.
-pub fn values(results: &Results, peer: Peer, profile: Profile, scenario: &str, value: &str) -> Vec<f64> {
-    let case = Case { scenario: scenario.to_owned(), profile, peer };
+pub fn values(
+    results: &ResultsFile,
+    peer: ProductKind,
+    profile: TimerProfile,
+    scenario: &str,
+    value: &str,
+) -> Vec<f64> {
+    let case = BenchmarkCase { scenario: scenario.to_owned(), profile, peer };
     let runs = results.records.iter().filter(|record| record.case == case);
     let mut found: Vec<f64> = runs.filter_map(|record| record.values.get(value).copied()).collect();
     found.sort_by(f64::total_cmp);

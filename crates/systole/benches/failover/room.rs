@@ -1,12 +1,14 @@
 //! Two lab nodes that run one product, a client, and the waits that the scenarios share.
 
 use super::peer::{self, Product};
-use super::scenario::Company;
-use super::setup::{Peer, Setup};
+use super::scenario::Parallelism;
+use super::setup::{PairSetup, ProductKind};
 use anyhow::{Result, bail};
 use std::path::Path;
 use std::time::{Duration, Instant};
-use systole_lab::{CARDS, Logs, NAMES, Node, Pair, Prober, Process, Side, Stop, Wiring};
+use systole_lab::{
+    HttpProber, LabNode, LabPair, LabProcess, Logs, NAMES, NODE_ADDRESSES, PairOptions, PairSide, StopSignal,
+};
 
 /// The interval between client requests in timed scenarios.
 const PERIOD: Duration = Duration::from_millis(2);
@@ -22,62 +24,62 @@ const START_TIMEOUT_PER_ADDRESS: Duration = Duration::from_millis(500);
 
 /// The error when a product does not become stable before the fault.
 #[derive(Debug)]
-pub struct Restless {
+pub struct UnstablePair {
     pub within: Duration,
     why: String,
 }
 
-impl std::fmt::Display for Restless {
+impl std::fmt::Display for UnstablePair {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the pair did not settle within {} s: {}", self.within.as_secs(), self.why)
     }
 }
 
-impl std::error::Error for Restless {}
+impl std::error::Error for UnstablePair {}
 
 #[derive(Debug)]
-pub struct Room {
-    pub pair: Pair<Member>,
-    pub setup: Setup,
+pub struct ProductPair {
+    pub pair: LabPair<ProductNode>,
+    pub setup: PairSetup,
 }
 
 /// A machine and the product on it.
 #[derive(Debug)]
-pub struct Member {
+pub struct ProductNode {
     pub product: Box<dyn Product>,
-    pub node: Node,
+    pub node: LabNode,
 }
 
-impl Logs for Member {
+impl Logs for ProductNode {
     fn logs(&self) -> String {
         format!("--- end of the log on {}\n{}\n", self.node.name(), self.product.words(&self.node))
     }
 }
 
-impl Room {
+impl ProductPair {
     /// Powers both nodes on and starts the product, without waiting for it.
     ///
     /// # Errors
     /// Interrupted, or the machines or the product cannot be set up.
-    pub fn new(stop: &Stop, setup: Setup, program: &Path) -> Result<Room> {
-        let (program, watched) = (setup.peer.packages().is_empty().then_some(program), Some(setup.crowd()));
-        let wiring = Wiring { program, copied: true, serial: setup.serial, watched, ..Wiring::default() };
+    pub fn new(stop: &StopSignal, setup: PairSetup, program: &Path) -> Result<ProductPair> {
+        let (program, watched) = (setup.peer.packages().is_empty().then_some(program), Some(setup.extra_addresses()));
+        let wiring = PairOptions { program, copied: true, serial: setup.serial, watched, ..PairOptions::default() };
         // Some products look both names up.
-        let hosts: String = NAMES.iter().zip(CARDS).map(|(name, card)| format!("{card} {name}\n")).collect();
-        let pair = Pair::new(stop, &wiring, |node| {
+        let hosts: String = NAMES.iter().zip(NODE_ADDRESSES).map(|(name, card)| format!("{card} {name}\n")).collect();
+        let pair = LabPair::new(stop, &wiring, |node| {
             node.write("/etc/hosts", &format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"), 0o644)?;
             let mut product = peer::product(&setup);
             product.prepare(&node, &setup)?;
-            Ok(Member { product, node })
+            Ok(ProductNode { product, node })
         })?;
-        let mut room = Room { pair, setup };
-        Side::BOTH.into_iter().try_for_each(|side| room.start(side))?;
+        let mut room = ProductPair { pair, setup };
+        PairSide::BOTH.into_iter().try_for_each(|side| room.start(side))?;
         Ok(room)
     }
 
     /// Starts the programs that a node runs at boot.
-    pub fn start(&mut self, which: Side) -> Result<()> {
-        let served = self.setup.peer == Peer::Keepalived;
+    pub fn start(&mut self, which: PairSide) -> Result<()> {
+        let served = self.setup.peer == ProductKind::Keepalived;
         let member = self.pair.at_mut(which);
         if served {
             member.node.run(&["apachectl", "start"])?.ok("starting Apache")?;
@@ -86,7 +88,7 @@ impl Room {
     }
 
     /// Cuts a node's power, and returns the time of the cut.
-    pub fn power_cut(&mut self, which: Side) -> Result<Instant> {
+    pub fn power_cut(&mut self, which: PairSide) -> Result<Instant> {
         let member = self.pair.at_mut(which);
         let at = member.node.power_cut()?;
         member.product.lost_power();
@@ -94,7 +96,7 @@ impl Room {
     }
 
     /// Powers a node on and starts the product. Returns the time of the power-on.
-    pub fn power_on(&mut self, which: Side) -> Result<Instant> {
+    pub fn power_on(&mut self, which: PairSide) -> Result<Instant> {
         let at = Instant::now();
         self.pair.at_mut(which).node.power_on()?;
         self.start(which)?;
@@ -103,14 +105,14 @@ impl Room {
 
     /// Resets a node after a scenario. It stays off until the peer has taken over: no real machine boots within
     /// deadtime, and Heartbeat leaves the service down if one does.
-    pub fn power_cycle(&mut self, which: Side) -> Result<()> {
+    pub fn power_cycle(&mut self, which: PairSide) -> Result<()> {
         let at = self.power_cut(which)?;
         self.steady(at, Some(which.other()), TAKEOVER)?;
         self.power_on(which).map(drop)
     }
 
     /// Process ids of the product on a machine.
-    pub fn pids(&mut self, which: Side) -> Result<Vec<u32>> {
+    pub fn pids(&mut self, which: PairSide) -> Result<Vec<u32>> {
         let member = self.pair.at_mut(which);
         member.node.pids(|seen| member.product.owns(&seen.name, &seen.line))
     }
@@ -120,13 +122,13 @@ impl Room {
     ///
     /// # Errors
     /// Fails if interrupted or after a timeout. The error includes the end of both logs.
-    pub fn settled(&mut self, company: Company) -> Result<Side> {
-        for which in Side::BOTH {
+    pub fn settled(&mut self, company: Parallelism) -> Result<PairSide> {
+        for which in PairSide::BOTH {
             if !self.pair.at_mut(which).node.is_on() {
                 self.power_on(which)?;
             }
         }
-        let period = if company == Company::Alone { PERIOD } else { PERIOD_BESIDE };
+        let period = if company == Parallelism::Alone { PERIOD } else { PERIOD_BESIDE };
         self.pair.browse(period)?;
         let stop = self.pair.stop().clone();
         let from = Instant::now();
@@ -145,26 +147,26 @@ impl Room {
         });
         match found {
             Ok(Some(owner)) => Ok(owner),
-            Ok(None) => Err(Restless { within: timeout, why: format!("{why}\n{}", self.pair.logs()) }.into()),
+            Ok(None) => Err(UnstablePair { within: timeout, why: format!("{why}\n{}", self.pair.logs()) }.into()),
             Err(error) if error.is::<systole_lab::Interrupted>() => Err(error),
             Err(error) => bail!("{error:#}\n{}", self.pair.logs()),
         }
     }
 
-    fn all_well(&mut self, from: Instant, why: &mut String) -> Result<Option<Side>> {
+    fn all_well(&mut self, from: Instant, why: &mut String) -> Result<Option<PairSide>> {
         // Call this first, because it also loads Pacemaker's resources.
-        for Member { product, node } in self.pair.both_mut() {
+        for ProductNode { product, node } in self.pair.both_mut() {
             if !product.ready(node)? {
                 *why = format!("{} is not ready", node.name());
                 return Ok(None);
             }
         }
         let holders = self.pair.holders.now()?;
-        let Some(owner) = Side::BOTH.into_iter().find(|side| holders == [side.name()]) else {
+        let Some(owner) = PairSide::BOTH.into_iter().find(|side| holders == [side.name()]) else {
             *why = format!("the address is on {holders:?}");
             return Ok(None);
         };
-        if self.setup.failback && owner != Side::Alpha {
+        if self.setup.failback && owner != PairSide::Alpha {
             "the service has not failed back".clone_into(why);
             return Ok(None);
         }
@@ -174,18 +176,18 @@ impl Room {
 
     /// Stops the client until the next call of `settled`, so that all network traffic is the product's.
     pub fn rest(&mut self) {
-        self.pair.prober = Prober::default();
+        self.pair.prober = HttpProber::default();
     }
 
     /// Waits for steady responses since `from`, from `who` or from any node. Returns false after `limit`.
     ///
     /// # Errors
     /// Interrupted.
-    pub fn steady(&self, from: Instant, who: Option<Side>, limit: Duration) -> Result<bool> {
+    pub fn steady(&self, from: Instant, who: Option<PairSide>, limit: Duration) -> Result<bool> {
         let stop = self.pair.stop().clone();
         let found = stop.until(limit, || {
             let steady = self.pair.prober.look(|seen| {
-                let name = who.map(Side::name).or_else(|| seen.newest());
+                let name = who.map(PairSide::name).or_else(|| seen.newest());
                 name.is_some_and(|name| seen.steady(from, name, STEADY))
             });
             Ok(steady.then_some(()))
@@ -197,7 +199,7 @@ impl Room {
     ///
     /// # Errors
     /// One cannot be started.
-    pub fn load(&mut self, per_core: usize) -> Result<Vec<Process>> {
+    pub fn load(&mut self, per_core: usize) -> Result<Vec<LabProcess>> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let spawn = |number: usize| {
             let member = self.pair.both()[number % 2];

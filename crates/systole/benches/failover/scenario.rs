@@ -1,12 +1,12 @@
 //! The table of scenarios, their requirements, and the measurements that they share. Each scenario works for every
 //! product.
 
-use super::room::Room;
-use super::setup::{Peer, Profile, Setup};
+use super::room::ProductPair;
+use super::setup::{PairSetup, ProductKind, TimerProfile};
 use anyhow::Result;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 mod faults;
 mod flood;
@@ -16,21 +16,21 @@ mod loss;
 mod many;
 
 /// What one run measured, by name with its unit at the end.
-pub type Values = BTreeMap<String, f64>;
+pub type Measurements = BTreeMap<String, f64>;
 
 /// Selects the length of fixed-time observations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
+pub enum ObservationLength {
     Short,
     Whole,
 }
 
 /// Injects a fault on the active node, waits for the outcome, and measures it.
-type Act = fn(&mut Room, Side, Form) -> Result<Values>;
+type ScenarioAction = fn(&mut ProductPair, PairSide, ObservationLength) -> Result<Measurements>;
 
 /// The work that may run in parallel with a scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Company {
+pub enum Parallelism {
     /// Nothing, because the scenario measures milliseconds or processor time.
     Alone,
     /// The labs of the other products, because the scenario mostly waits and measures counts or seconds.
@@ -41,16 +41,16 @@ pub enum Company {
 
 /// One scenario.
 #[derive(Debug, Clone, Copy)]
-pub struct Scenario {
+pub struct BenchmarkScenario {
     /// The name on the command line and in the results.
     pub word: &'static str,
     /// The label in the report.
     pub title: &'static str,
     /// The value that the plot shows.
     pub shown: &'static str,
-    pub act: Act,
-    company: Company,
-    needs: Needs,
+    pub act: ScenarioAction,
+    company: Parallelism,
+    needs: ScenarioNeeds,
     /// The estimated duration of one run.
     seconds: u64,
     /// Further seconds at the tutorial's timings.
@@ -59,7 +59,7 @@ pub struct Scenario {
 
 /// The set-up that a scenario requires.
 #[derive(Debug, Clone, Copy)]
-struct Needs {
+struct ScenarioNeeds {
     no_serial: bool,
     /// Applies only to products that support a serial link.
     two_media: bool,
@@ -74,10 +74,10 @@ struct Needs {
     /// Tests only the daemon, so a run with a warm Apache would add nothing.
     daemon_alone: bool,
     /// The slowest profile to run. Slower ones would give the same result.
-    from: Profile,
+    from: TimerProfile,
 }
 
-const PLAIN: Needs = Needs {
+const PLAIN: ScenarioNeeds = ScenarioNeeds {
     no_serial: false,
     two_media: false,
     failback: false,
@@ -87,48 +87,63 @@ const PLAIN: Needs = Needs {
     fastest: false,
     ours: false,
     daemon_alone: false,
-    from: Profile::Tutorial,
+    from: TimerProfile::Tutorial,
 };
-const DAEMON: Needs = Needs { daemon_alone: true, ..PLAIN };
-const ETHERNET: Needs = Needs { no_serial: true, two_media: true, ..DAEMON };
+const DAEMON: ScenarioNeeds = ScenarioNeeds { daemon_alone: true, ..PLAIN };
+const ETHERNET: ScenarioNeeds = ScenarioNeeds { no_serial: true, two_media: true, ..DAEMON };
 /// Runs every product without a serial link, which would mask the fault.
-const ONE_MEDIUM: Needs = Needs { no_serial: true, ..DAEMON };
-const SERIAL: Needs = Needs { two_media: true, ..DAEMON };
-const PING: Needs = Needs { ping: true, from: Profile::Default, ..SERIAL };
-const WEEK: Needs = Needs { quiet_week: true, ..SERIAL };
-const NO_BEATS: Needs = Needs { from: Profile::Default, ..PLAIN };
+const ONE_MEDIUM: ScenarioNeeds = ScenarioNeeds { no_serial: true, ..DAEMON };
+const SERIAL: ScenarioNeeds = ScenarioNeeds { two_media: true, ..DAEMON };
+const PING: ScenarioNeeds = ScenarioNeeds { ping: true, from: TimerProfile::Default, ..SERIAL };
+const WEEK: ScenarioNeeds = ScenarioNeeds { quiet_week: true, ..SERIAL };
+const NO_BEATS: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Default, ..PLAIN };
 /// A warm Apache is monitored like a cold one, so it needs no run of its own.
-const SERVICE: Needs = Needs { daemon_alone: true, ..NO_BEATS };
-const HOME: Needs = Needs { failback: true, from: Profile::Fast, ..PLAIN };
+const SERVICE: ScenarioNeeds = ScenarioNeeds { daemon_alone: true, ..NO_BEATS };
+const HOME: ScenarioNeeds = ScenarioNeeds { failback: true, from: TimerProfile::Fast, ..PLAIN };
 /// A pair that is stable at this profile is also stable at slower ones.
-const BUSY: Needs = Needs { from: Profile::Default, ..DAEMON };
+const BUSY: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Default, ..DAEMON };
 
-const FAST: Needs = Needs { from: Profile::Fast, ..DAEMON };
-const FASTEST: Needs = Needs { fastest: true, ours: true, from: Profile::Fast, ..PLAIN };
+const FAST: ScenarioNeeds = ScenarioNeeds { from: TimerProfile::Fast, ..DAEMON };
+const FASTEST: ScenarioNeeds = ScenarioNeeds { fastest: true, ours: true, from: TimerProfile::Fast, ..PLAIN };
 
-const fn crowd(more_addresses: usize) -> Needs {
-    Needs { more_addresses, from: Profile::Fast, ..PLAIN }
+const fn crowd(more_addresses: usize) -> ScenarioNeeds {
+    ScenarioNeeds { more_addresses, from: TimerProfile::Fast, ..PLAIN }
 }
 
-type Words = (&'static str, &'static str, &'static str);
+type ScenarioLabels = (&'static str, &'static str, &'static str);
 
 /// Defines a scenario that runs alone, because it measures milliseconds or processor time.
-const fn timed((word, title, shown): Words, act: Act, needs: Needs, seconds: u64) -> Scenario {
-    Scenario { word, title, shown, act, company: Company::Alone, needs, seconds, tutorial_seconds: 10 }
+const fn timed(
+    (word, title, shown): ScenarioLabels,
+    act: ScenarioAction,
+    needs: ScenarioNeeds,
+    seconds: u64,
+) -> BenchmarkScenario {
+    BenchmarkScenario { word, title, shown, act, company: Parallelism::Alone, needs, seconds, tutorial_seconds: 10 }
 }
 
 /// Defines a scenario that mostly waits, and runs for all products in parallel.
-const fn watched((word, title, shown): Words, act: Act, needs: Needs, seconds: u64) -> Scenario {
-    Scenario { word, title, shown, act, company: Company::Others, needs, seconds, tutorial_seconds: 10 }
+const fn watched(
+    (word, title, shown): ScenarioLabels,
+    act: ScenarioAction,
+    needs: ScenarioNeeds,
+    seconds: u64,
+) -> BenchmarkScenario {
+    BenchmarkScenario { word, title, shown, act, company: Parallelism::Others, needs, seconds, tutorial_seconds: 10 }
 }
 
 /// Defines a parallel scenario that counts moves for the time given by `loss::span`.
-const fn lossy(word: &'static str, title: &'static str, act: Act, needs: Needs) -> Scenario {
-    Scenario { tutorial_seconds: 60, ..watched((word, title, "moves"), act, needs, 65) }
+const fn lossy(
+    word: &'static str,
+    title: &'static str,
+    act: ScenarioAction,
+    needs: ScenarioNeeds,
+) -> BenchmarkScenario {
+    BenchmarkScenario { tutorial_seconds: 60, ..watched((word, title, "moves"), act, needs, 65) }
 }
 
 /// All scenarios, in the order of the report.
-pub const ALL: &[Scenario] = &[
+pub const ALL: &[BenchmarkScenario] = &[
     timed(("power-cut", "power failure of the active node", "outage_s"), faults::power_cut, PLAIN, 5),
     timed(("power-cut-fastest", "power failure, profile fastest", "outage_s"), faults::power_cut, FASTEST, 5),
     timed(("power-cut-one", "power failure, one link", "outage_s"), faults::power_cut, ETHERNET, 5),
@@ -165,46 +180,54 @@ pub const ALL: &[Scenario] = &[
         65,
     ),
     timed(("idle", "idle", "cpu_percent"), idle::idle, DAEMON, 32),
-    timed(("flood", "10,000 bad frames a second", "cpu_percent"), flood::flood, Needs { ours: true, ..FAST }, 34),
+    timed(
+        ("flood", "10,000 bad frames a second", "cpu_percent"),
+        flood::flood,
+        ScenarioNeeds { ours: true, ..FAST },
+        34,
+    ),
     // These only count moves, but they load every core, so they run alone.
-    Scenario {
-        company: Company::Alone,
+    BenchmarkScenario {
+        company: Parallelism::Alone,
         ..lossy("load-loss", "busy, and 20 % lost on all links", loss::load_and_loss, FAST)
     },
-    Scenario { company: Company::Alone, ..lossy("load", "four busy processes per core", loss::load, BUSY) },
+    BenchmarkScenario {
+        company: Parallelism::Alone,
+        ..lossy("load", "four busy processes per core", loss::load, BUSY)
+    },
 ];
 
 /// Finds a scenario by its command-line name.
-pub fn find(word: &str) -> Option<&'static Scenario> {
+pub fn find(word: &str) -> Option<&'static BenchmarkScenario> {
     ALL.iter().find(|scenario| scenario.word == word)
 }
 
-impl Scenario {
+impl BenchmarkScenario {
     /// Returns what may run in parallel while `peer` is measured.
-    pub fn company(&self, peer: Peer) -> Company {
-        if self.needs.more_addresses > 0 && peer.runs_scripts() { Company::Scripts } else { self.company }
+    pub fn company(&self, peer: ProductKind) -> Parallelism {
+        if self.needs.more_addresses > 0 && peer.runs_scripts() { Parallelism::Scripts } else { self.company }
     }
 
     /// Estimates the duration of one run, including the wait for a healthy pair.
-    pub fn seconds(&self, setup: &Setup) -> u64 {
+    pub fn seconds(&self, setup: &PairSetup) -> u64 {
         const SETTLING: u64 = 3;
-        let tutorial = if setup.profile == Profile::Tutorial { self.tutorial_seconds } else { 0 };
+        let tutorial = if setup.profile == TimerProfile::Tutorial { self.tutorial_seconds } else { 0 };
         // The addresses are added twice: at the start, and after the failover.
         let scripts = if setup.peer.runs_scripts() { setup.more_addresses as u64 * 6 / 10 } else { 0 };
         self.seconds + SETTLING + tutorial + scripts
     }
 
     /// Returns the set-up for this product and profile, or `None` if the scenario does not apply.
-    pub fn setup(&self, peer: Peer, profile: Profile) -> Option<Setup> {
+    pub fn setup(&self, peer: ProductKind, profile: TimerProfile) -> Option<PairSetup> {
         let needs = self.needs;
         let senseless = needs.two_media && !peer.has_serial(profile)
-            || needs.daemon_alone && peer == Peer::SystoleWarm
-            || needs.quiet_week && (peer != Peer::Systole || profile == Profile::Fast)
+            || needs.daemon_alone && peer == ProductKind::SystoleWarm
+            || needs.quiet_week && (peer != ProductKind::Systole || profile == TimerProfile::Fast)
             // `#@ profile fast` requires two links.
-            || needs.no_serial && peer == Peer::Systole && profile == Profile::Fast
+            || needs.no_serial && peer == ProductKind::Systole && profile == TimerProfile::Fast
             || needs.ours && !peer.is_ours()
             || profile < needs.from;
-        (!senseless).then_some(Setup {
+        (!senseless).then_some(PairSetup {
             peer,
             profile,
             fastest: needs.fastest,
@@ -218,7 +241,7 @@ impl Scenario {
 }
 
 /// Measures outage, failed requests, split brain and moves in an interval. The value names begin with `prefix`.
-fn count(room: &Room, prefix: &str, from: Instant, until: Instant, values: &mut Values) -> Result<()> {
+fn count(room: &ProductPair, prefix: &str, from: Instant, until: Instant, values: &mut Measurements) -> Result<()> {
     let gap = room.pair.prober.look(|seen| match prefix {
         "" => seen.longest_gap(from, until),
         // Do not attribute the fault's own outage to the repair.
@@ -231,7 +254,7 @@ fn count(room: &Room, prefix: &str, from: Instant, until: Instant, values: &mut 
         values.insert(format!("{prefix}open"), 1.0);
     }
     values.insert(format!("{prefix}failed"), failed as f64);
-    values.insert(format!("{prefix}two_s"), room.pair.holders.two_at_once(from, until)?.as_secs_f64());
+    values.insert(format!("{prefix}two_s"), room.pair.holders.split_brain_time(from, until)?.as_secs_f64());
     values.insert(format!("{prefix}moves"), room.pair.holders.gained(from, until)? as f64);
     Ok(())
 }

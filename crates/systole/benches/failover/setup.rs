@@ -8,7 +8,7 @@ use systole_lab::ADDRESS;
 /// A product of the comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Peer {
+pub enum ProductKind {
     /// Address and Apache move together; Apache runs only where the address is.
     Systole,
     /// Apache runs on both machines (`warm=yes`); only the address moves.
@@ -24,7 +24,7 @@ pub enum Peer {
 /// A set of timers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Profile {
+pub enum TimerProfile {
     /// keepalive 2 s, deadtime 10 s.
     Tutorial,
     /// keepalive 200 ms and deadtime 2 s, or another product's defaults.
@@ -35,9 +35,9 @@ pub enum Profile {
 
 /// Everything that decides how the two machines are set up. Runs with equal set-ups share a pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Setup {
-    pub peer: Peer,
-    pub profile: Profile,
+pub struct PairSetup {
+    pub peer: ProductKind,
+    pub profile: TimerProfile,
     /// Systole sends a heartbeat every 5 ms. The other products have nothing faster than `Fast`.
     pub fastest: bool,
     /// Whether the service fails back to the first node automatically.
@@ -52,92 +52,98 @@ pub struct Setup {
     pub more_addresses: usize,
 }
 
-impl Peer {
+impl ProductKind {
     /// Returns whether this is a variant of Systole.
     pub fn is_ours(self) -> bool {
-        matches!(self, Peer::Systole | Peer::SystoleWarm)
+        matches!(self, ProductKind::Systole | ProductKind::SystoleWarm)
     }
 
-    pub const ALL: [Peer; 5] = [Peer::Systole, Peer::SystoleWarm, Peer::Heartbeat, Peer::Keepalived, Peer::Pacemaker];
+    pub const ALL: [ProductKind; 5] = [
+        ProductKind::Systole,
+        ProductKind::SystoleWarm,
+        ProductKind::Heartbeat,
+        ProductKind::Keepalived,
+        ProductKind::Pacemaker,
+    ];
 
     /// Returns the name on the command line and in the results.
     pub fn word(self) -> &'static str {
         match self {
-            Peer::Systole => "systole",
-            Peer::SystoleWarm => "systole-warm",
-            Peer::Heartbeat => "heartbeat",
-            Peer::Keepalived => "keepalived",
-            Peer::Pacemaker => "pacemaker",
+            ProductKind::Systole => "systole",
+            ProductKind::SystoleWarm => "systole-warm",
+            ProductKind::Heartbeat => "heartbeat",
+            ProductKind::Keepalived => "keepalived",
+            ProductKind::Pacemaker => "pacemaker",
         }
     }
 
     /// Returns the label in the report.
     pub fn title(self) -> &'static str {
         match self {
-            Peer::Systole => "Systole",
-            Peer::SystoleWarm => "Systole, warm Apache",
-            Peer::Heartbeat => "Heartbeat",
-            Peer::Keepalived => "keepalived, warm Apache",
-            Peer::Pacemaker => "Pacemaker",
+            ProductKind::Systole => "Systole",
+            ProductKind::SystoleWarm => "Systole, warm Apache",
+            ProductKind::Heartbeat => "Heartbeat",
+            ProductKind::Keepalived => "keepalived, warm Apache",
+            ProductKind::Pacemaker => "Pacemaker",
         }
     }
 
     /// Returns the profiles that this product has settings for.
-    pub fn profiles(self) -> &'static [Profile] {
+    pub fn profiles(self) -> &'static [TimerProfile] {
         match self {
-            Peer::Systole | Peer::SystoleWarm | Peer::Heartbeat => {
-                &[Profile::Tutorial, Profile::Default, Profile::Fast]
+            ProductKind::Systole | ProductKind::SystoleWarm | ProductKind::Heartbeat => {
+                &[TimerProfile::Tutorial, TimerProfile::Default, TimerProfile::Fast]
             }
-            Peer::Keepalived | Peer::Pacemaker => &[Profile::Default, Profile::Fast],
+            ProductKind::Keepalived | ProductKind::Pacemaker => &[TimerProfile::Default, TimerProfile::Fast],
         }
     }
 
     /// Returns whether the product runs a script for each address, instead of using netlink.
     pub fn runs_scripts(self) -> bool {
-        matches!(self, Peer::Heartbeat | Peer::Pacemaker)
+        matches!(self, ProductKind::Heartbeat | ProductKind::Pacemaker)
     }
 
     /// Returns whether the product can use a serial link. Legacy heartbeats every 10 ms exceed any serial link's
     /// capacity.
-    pub fn has_serial(self, profile: Profile) -> bool {
+    pub fn has_serial(self, profile: TimerProfile) -> bool {
         match self {
-            Peer::Systole | Peer::SystoleWarm => true,
-            Peer::Heartbeat => profile != Profile::Fast,
-            Peer::Keepalived | Peer::Pacemaker => false,
+            ProductKind::Systole | ProductKind::SystoleWarm => true,
+            ProductKind::Heartbeat => profile != TimerProfile::Fast,
+            ProductKind::Keepalived | ProductKind::Pacemaker => false,
         }
     }
 
     /// Debian packages whose version the results name; none for ours.
     pub fn packages(self) -> &'static [&'static str] {
         match self {
-            Peer::Systole | Peer::SystoleWarm => &[],
-            Peer::Heartbeat => &["heartbeat", "resource-agents"],
-            Peer::Keepalived => &["keepalived"],
-            Peer::Pacemaker => &["pacemaker", "corosync", "resource-agents"],
+            ProductKind::Systole | ProductKind::SystoleWarm => &[],
+            ProductKind::Heartbeat => &["heartbeat", "resource-agents"],
+            ProductKind::Keepalived => &["keepalived"],
+            ProductKind::Pacemaker => &["pacemaker", "corosync", "resource-agents"],
         }
     }
 }
 
-impl Profile {
-    pub const ALL: [Profile; 3] = [Profile::Tutorial, Profile::Default, Profile::Fast];
+impl TimerProfile {
+    pub const ALL: [TimerProfile; 3] = [TimerProfile::Tutorial, TimerProfile::Default, TimerProfile::Fast];
 
     pub fn word(self) -> &'static str {
         match self {
-            Profile::Tutorial => "tutorial",
-            Profile::Default => "default",
-            Profile::Fast => "fast",
+            TimerProfile::Tutorial => "tutorial",
+            TimerProfile::Default => "default",
+            TimerProfile::Fast => "fast",
         }
     }
 }
 
-impl Setup {
+impl PairSetup {
     /// The service address and all others.
     pub fn addresses(&self) -> impl Iterator<Item = Ipv4Addr> {
-        std::iter::once(ADDRESS).chain(self.crowd())
+        std::iter::once(ADDRESS).chain(self.extra_addresses())
     }
 
     /// Returns the additional addresses.
-    pub fn crowd(&self) -> BTreeSet<Ipv4Addr> {
+    pub fn extra_addresses(&self) -> BTreeSet<Ipv4Addr> {
         let part = |number: usize| u8::try_from(1 + number).unwrap_or(u8::MAX);
         (0..self.more_addresses).map(|number| Ipv4Addr::new(10, 9, part(number / 250), part(number % 250))).collect()
     }

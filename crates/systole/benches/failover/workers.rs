@@ -1,32 +1,32 @@
 //! Executes the plan with one thread for each lab, prints the progress, and records each run.
 
 use super::FailoverOptions;
-use super::plan::{self, Planned};
-use super::results::{RESTLESS, Record, Results};
-use super::room::{Restless, Room};
-use super::scenario::{Form, Values};
+use super::plan::{self, PlannedCase};
+use super::results::{ResultsFile, RunRecord, UNSTABLE};
+use super::room::{ProductPair, UnstablePair};
+use super::scenario::{Measurements, ObservationLength};
 use super::{say, version};
 use anyhow::{Context, Result, bail};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
-use systole_lab::{Interrupted, Stop};
+use systole_lab::{Interrupted, StopSignal};
 
 /// What all threads share.
 #[derive(Debug)]
 struct Workers<'a> {
     options: &'a FailoverOptions,
-    stop: &'a Stop,
-    plan: &'a [Planned],
+    stop: &'a StopSignal,
+    plan: &'a [PlannedCase],
     /// The number of runs that were missing at the start.
     all: u32,
-    progress: Mutex<Progress<'a>>,
+    progress: Mutex<PlanProgress<'a>>,
 }
 
 #[derive(Debug)]
-struct Progress<'a> {
-    results: &'a mut Results,
+struct PlanProgress<'a> {
+    results: &'a mut ResultsFile,
     /// The cases of the current stage that no worker has taken yet.
-    waiting: Vec<&'a Planned>,
+    waiting: Vec<&'a PlannedCase>,
     begun: u32,
     /// Whether every run has succeeded so far.
     whole: bool,
@@ -36,10 +36,15 @@ struct Progress<'a> {
 ///
 /// # Errors
 /// Interrupted, or the results cannot be written.
-pub fn run(options: &FailoverOptions, stop: &Stop, plan: &[Planned], results: &mut Results) -> Result<bool> {
+pub fn run(
+    options: &FailoverOptions,
+    stop: &StopSignal,
+    plan: &[PlannedCase],
+    results: &mut ResultsFile,
+) -> Result<bool> {
     let all = plan.iter().map(|planned| planned.lacking(results)).sum();
     say(&format!("{all} runs to make, about {}", plan::duration(plan, results)));
-    let progress = Mutex::new(Progress { results, waiting: Vec::new(), begun: 0, whole: true });
+    let progress = Mutex::new(PlanProgress { results, waiting: Vec::new(), begun: 0, whole: true });
     let workers = Workers { options, stop, plan, all, progress };
     for (abreast, stage) in plan::stages(plan, plan::cores()) {
         let mut progress = workers.progress();
@@ -52,7 +57,7 @@ pub fn run(options: &FailoverOptions, stop: &Stop, plan: &[Planned], results: &m
 }
 
 impl<'a> Workers<'a> {
-    fn progress(&self) -> MutexGuard<'_, Progress<'a>> {
+    fn progress(&self) -> MutexGuard<'_, PlanProgress<'a>> {
         // A panic elsewhere does not make the results wrong.
         self.progress.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -73,7 +78,7 @@ impl<'a> Workers<'a> {
 
     /// Runs cases in one thread, and reuses its lab while the set-up stays the same.
     fn work(&self) -> Result<()> {
-        let mut room: Option<Room> = None;
+        let mut room: Option<ProductPair> = None;
         loop {
             let next = plan::next(&mut self.progress().waiting, room.as_ref().map(|room| room.setup));
             let Some(planned) = next else { return Ok(()) };
@@ -91,10 +96,10 @@ impl<'a> Workers<'a> {
     }
 
     /// Performs and records one run. Returns false if it failed.
-    fn one(&self, planned: &Planned, room: &mut Option<Room>) -> Result<bool> {
+    fn one(&self, planned: &PlannedCase, room: &mut Option<ProductPair>) -> Result<bool> {
         self.stop.check()?;
         let run = self.announce(planned);
-        let begun = Begun::now();
+        let begun = RunStart::now();
         let outcome = self.measure(planned, room);
         let title = planned.title(run);
         match &outcome {
@@ -117,7 +122,7 @@ impl<'a> Workers<'a> {
     }
 
     /// Prints the progress, and returns the number of the run.
-    fn announce(&self, planned: &Planned) -> u32 {
+    fn announce(&self, planned: &PlannedCase) -> u32 {
         let mut progress = self.progress();
         progress.begun += 1;
         let left = plan::duration(self.plan, progress.results);
@@ -126,12 +131,13 @@ impl<'a> Workers<'a> {
         run
     }
 
-    fn measure(&self, planned: &Planned, room: &mut Option<Room>) -> Result<Values> {
-        let form = if self.options.short { Form::Short } else { Form::Whole };
+    fn measure(&self, planned: &PlannedCase, room: &mut Option<ProductPair>) -> Result<Measurements> {
+        let form = if self.options.short { ObservationLength::Short } else { ObservationLength::Whole };
         let room = match room {
             Some(room) => room,
             None => room.insert(
-                Room::new(self.stop, planned.setup, &self.options.program).context("the pair cannot be set up")?,
+                ProductPair::new(self.stop, planned.setup, &self.options.program)
+                    .context("the pair cannot be set up")?,
             ),
         };
         let owner = room.settled(planned.company())?;
@@ -141,30 +147,30 @@ impl<'a> Workers<'a> {
 
 /// When a run began, and how busy the host was then.
 #[derive(Debug)]
-struct Begun {
+struct RunStart {
     at: u64,
     load: f64,
 }
 
-impl Begun {
-    fn now() -> Begun {
+impl RunStart {
+    fn now() -> RunStart {
         let at = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO).as_secs();
         let line = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = line.split(' ').next().and_then(|load| load.parse().ok()).unwrap_or(f64::NAN);
-        Begun { at, load }
+        RunStart { at, load }
     }
 
-    fn record(self, planned: &Planned, run: u32, outcome: Result<Values>) -> Record {
+    fn record(self, planned: &PlannedCase, run: u32, outcome: Result<Measurements>) -> RunRecord {
         let (values, error) = match outcome {
             Ok(values) => (values, None),
             Err(error) => {
                 // Instability is a result for another product, but a bug in Systole.
-                let restless = error.downcast_ref::<Restless>().filter(|_| !planned.case.peer.is_ours());
-                let values = restless.map(|restless| (RESTLESS.to_owned(), restless.within.as_secs_f64()));
+                let restless = error.downcast_ref::<UnstablePair>().filter(|_| !planned.case.peer.is_ours());
+                let values = restless.map(|restless| (UNSTABLE.to_owned(), restless.within.as_secs_f64()));
                 (values.into_iter().collect(), Some(format!("{error:#}")))
             }
         };
         let version = version(&planned.setup);
-        Record { case: planned.case.clone(), run, at: self.at, version, load: self.load, values, error }
+        RunRecord { case: planned.case.clone(), run, at: self.at, version, load: self.load, values, error }
     }
 }

@@ -1,20 +1,20 @@
 //! Measures the switchover of one group with 100 or 1,000 addresses.
 
 use crate::clock;
-use crate::figures::{Bar, Figure, Figures, Unit};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
 use crate::first::FirstAddress;
-use crate::room::{FAST, Room};
+use crate::room::{BenchmarkPair, FAST};
 use anyhow::{Context, Result, bail};
 use std::fmt::Write as _;
-use systole_lab::Stop;
+use systole_lab::StopSignal;
 
 const RUNS: usize = 11;
 /// A line of haresources is limited to 5,119 bytes, so longer groups need continuation lines.
 const PER_LINE: u32 = 100;
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     for (count, bar_ms) in [(100, 2.0), (1000, 30.0)] {
-        let mut pair = Room::up(stop, FAST, &haresources(count), false)?;
+        let mut pair = BenchmarkPair::up(stop, FAST, &haresources(count), false)?;
         let (mut spans, mut from_start) = (Vec::new(), Vec::new());
         for number in 1..=RUNS {
             let (span, all) = run(&mut pair, count).with_context(|| format!("move {number} of {count} addresses"))?;
@@ -29,15 +29,15 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         };
         figures.add(Figure {
             what: format!("{count} addresses, first one added to last one announced"),
-            bar: Bar::Median(bar_ms),
-            unit: Unit::Milliseconds,
+            bar: FigureTarget::Median(bar_ms),
+            unit: FigureUnit::Milliseconds,
             values: spans,
             method: method("From the kernel's event for the first address on the new active node."),
         });
         figures.add(Figure {
             what: format!("{count} addresses, from the claim on"),
-            bar: Bar::None,
-            unit: Unit::Milliseconds,
+            bar: FigureTarget::None,
+            unit: FigureUnit::Milliseconds,
             values: from_start,
             method: method("From the heartbeat in which the new active node claims the group."),
         });
@@ -46,7 +46,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 /// Seconds from the first address to the last announcement, and from the claim to the last announcement.
-fn run(pair: &mut Room, count: u32) -> Result<(f64, f64)> {
+fn run(pair: &mut BenchmarkPair, count: u32) -> Result<(f64, f64)> {
     let owner = pair.settled()?;
     let first = FirstAddress::watch(pair.at(owner.other()).node.pid()?)?;
     let from_ns = systole_sys::wait::monotonic_ns();

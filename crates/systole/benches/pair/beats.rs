@@ -1,12 +1,12 @@
 //! Measures heartbeat lateness, both idle and while the hands process starts and stops a hundred scripts.
 
-use crate::figures::{Bar, Figure, Figures, Unit, quantile};
-use crate::reference::Reference;
-use crate::rhythm::Rhythm;
-use crate::room::{FASTEST, Room};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures, quantile};
+use crate::reference::ReferenceThread;
+use crate::rhythm::HeartbeatSchedule;
+use crate::room::{BenchmarkPair, FASTEST};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::{Side, Stop};
+use systole_lab::{PairSide, StopSignal};
 use systole_sys::wait::monotonic_ns;
 
 const PERIOD_NS: u64 = 10_000_000;
@@ -25,19 +25,19 @@ const SCRIPT: &str = "#!/bin/sh\n\
 
 /// The lateness in each round, in nanoseconds, of each node's heartbeats and of a reference thread.
 #[derive(Default)]
-pub struct Part {
+pub struct LatenessSamples {
     nodes: Vec<Vec<u64>>,
     reference: Vec<Vec<u64>>,
 }
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     let words: Vec<String> = (1..=RESOURCES).map(|number| format!("worker::{number}")).collect();
-    let mut pair = Room::new(stop, FASTEST, &format!("alpha {}\n", words.join(" ")), false)?;
-    for side in Side::BOTH {
+    let mut pair = BenchmarkPair::new(stop, FASTEST, &format!("alpha {}\n", words.join(" ")), false)?;
+    for side in PairSide::BOTH {
         pair.at(side).node.write("resource.d/worker", SCRIPT, 0o755)?;
     }
     pair.start_both()?;
-    let (mut quiet, mut busy, mut moves) = (Part::default(), Part::default(), 0);
+    let (mut quiet, mut busy, mut moves) = (LatenessSamples::default(), LatenessSamples::default(), 0);
     for _ in 0..ROUNDS {
         let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
         part(&mut pair, &mut busy, Some(grids), |pair| {
@@ -53,17 +53,17 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 
 /// Records heartbeat lateness while `doing` runs. Returns both nodes' schedules at the end.
 pub fn part(
-    pair: &mut Room,
-    part: &mut Part,
-    grids: Option<[Rhythm; 2]>,
-    mut doing: impl FnMut(&mut Room) -> Result<()>,
-) -> Result<[Rhythm; 2]> {
-    let (from_ns, reference) = (monotonic_ns(), Reference::start(PERIOD_NS));
+    pair: &mut BenchmarkPair,
+    part: &mut LatenessSamples,
+    grids: Option<[HeartbeatSchedule; 2]>,
+    mut doing: impl FnMut(&mut BenchmarkPair) -> Result<()>,
+) -> Result<[HeartbeatSchedule; 2]> {
+    let (from_ns, reference) = (monotonic_ns(), ReferenceThread::start(PERIOD_NS));
     let done = doing(pair);
     part.reference.push(reference.lateness()?);
     done?;
-    let [alpha, beta] = Side::BOTH.map(|side| pair.eye.beats(side.name(), from_ns));
-    let learn = |beats: &[u64]| Rhythm::learn(beats, PERIOD_NS).context("no heartbeats were captured");
+    let [alpha, beta] = PairSide::BOTH.map(|side| pair.eye.beats(side.name(), from_ns));
+    let learn = |beats: &[u64]| HeartbeatSchedule::learn(beats, PERIOD_NS).context("no heartbeats were captured");
     let oldest = |beats: &Vec<u64>| learn(beats.get(..LEARNT).unwrap_or(beats));
     let newest = |beats: &Vec<u64>| learn(beats.get(beats.len().saturating_sub(LEARNT)..).unwrap_or_default());
     let at_first = match grids {
@@ -78,7 +78,7 @@ pub fn part(
 }
 
 /// Switches the group back and forth for `SPAN`, and returns the number of moves.
-fn work(pair: &mut Room) -> Result<u32> {
+fn work(pair: &mut BenchmarkPair) -> Result<u32> {
     let end = Instant::now() + SPAN;
     let mut moves = 0;
     while Instant::now() < end {
@@ -91,18 +91,22 @@ fn work(pair: &mut Room) -> Result<u32> {
 }
 
 /// Adds the median, p99.9 and worst lateness, and those of the reference thread.
-pub fn add(figures: &mut Figures, load: &str, part: &Part) {
+pub fn add(figures: &mut Figures, load: &str, part: &LatenessSamples) {
     let slots: usize = part.nodes.iter().map(Vec::len).sum();
     let method = format!(
         "keepalive 10 ms, {ROUNDS} rounds of at least 30 s, {slots} intervals of two nodes. Arrival time at the \
          client against a 10 ms schedule; a skipped heartbeat counts as late. One value for each node and round."
     );
-    for (name, q, bar) in [("p50", 0.5, Bar::None), ("p99.9", 0.999, Bar::Median(2.0)), ("worst", 1.0, Bar::None)] {
+    for (name, q, bar) in [
+        ("p50", 0.5, FigureTarget::None),
+        ("p99.9", 0.999, FigureTarget::Median(2.0)),
+        ("worst", 1.0, FigureTarget::None),
+    ] {
         let what = format!("Heartbeat lateness, {name}, {load}");
         figures.add(Figure {
             what,
             bar,
-            unit: Unit::Milliseconds,
+            unit: FigureUnit::Milliseconds,
             values: tail(&part.nodes, q),
             method: method.clone(),
         });
@@ -110,8 +114,8 @@ pub fn add(figures: &mut Figures, load: &str, part: &Part) {
     for (name, q) in [("p99.9", 0.999), ("worst", 1.0)] {
         figures.add(Figure {
             what: format!("Lateness of a thread that only sleeps, {name}, {load}"),
-            bar: Bar::None,
-            unit: Unit::Milliseconds,
+            bar: FigureTarget::None,
+            unit: FigureUnit::Milliseconds,
             values: tail(&part.reference, q),
             method: "A concurrent thread with the heart process's priority and schedule, which shows the machine's \
                  own latency. One value for each round."

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 /// The unit of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unit {
+pub enum FigureUnit {
     Seconds,
     Milliseconds,
     Mebibytes,
@@ -13,7 +13,7 @@ pub enum Unit {
 
 /// An upper limit for the median or for every run.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Bar {
+pub enum FigureTarget {
     Median(f64),
     Each(f64),
     /// The measurement has no target.
@@ -24,8 +24,8 @@ pub enum Bar {
 #[derive(Debug, Clone)]
 pub struct Figure {
     pub what: String,
-    pub bar: Bar,
-    pub unit: Unit,
+    pub bar: FigureTarget,
+    pub unit: FigureUnit,
     pub values: Vec<f64>,
     pub method: String,
 }
@@ -117,33 +117,33 @@ impl Figure {
 
     fn bar_text(&self) -> String {
         match self.bar {
-            Bar::Median(bar) => format!("median at most {}", self.unit.plain(bar)),
-            Bar::Each(bar) => format!("each at most {}", self.unit.plain(bar)),
-            Bar::None => "-".to_owned(),
+            FigureTarget::Median(bar) => format!("median at most {}", self.unit.plain(bar)),
+            FigureTarget::Each(bar) => format!("each at most {}", self.unit.plain(bar)),
+            FigureTarget::None => "-".to_owned(),
         }
     }
 
     fn judged(&self) -> String {
         let (bar, reached) = match self.bar {
-            Bar::Median(bar) => (bar, self.median()),
-            Bar::Each(bar) => (bar, self.largest()),
-            Bar::None => return "-".to_owned(),
+            FigureTarget::Median(bar) => (bar, self.median()),
+            FigureTarget::Each(bar) => (bar, self.largest()),
+            FigureTarget::None => return "-".to_owned(),
         };
         if reached <= bar { "met".to_owned() } else { format!("exceeded by {}", self.unit.show(reached - bar)) }
     }
 }
 
-impl Unit {
+impl FigureUnit {
     fn show(self, value: f64) -> String {
         format!("{} {}", self.bare(value), self.word())
     }
 
     fn bare(self, value: f64) -> String {
         match self {
-            Unit::Milliseconds if value >= 10.0 => format!("{value:.1}"),
-            Unit::Milliseconds => format!("{value:.2}"),
-            Unit::Mebibytes => format!("{value:.1}"),
-            Unit::Seconds | Unit::Percent => format!("{value:.3}"),
+            FigureUnit::Milliseconds if value >= 10.0 => format!("{value:.1}"),
+            FigureUnit::Milliseconds => format!("{value:.2}"),
+            FigureUnit::Mebibytes => format!("{value:.1}"),
+            FigureUnit::Seconds | FigureUnit::Percent => format!("{value:.3}"),
         }
     }
 
@@ -154,10 +154,10 @@ impl Unit {
 
     fn word(self) -> &'static str {
         match self {
-            Unit::Seconds => "s",
-            Unit::Milliseconds => "ms",
-            Unit::Mebibytes => "MiB",
-            Unit::Percent => "%",
+            FigureUnit::Seconds => "s",
+            FigureUnit::Milliseconds => "ms",
+            FigureUnit::Mebibytes => "MiB",
+            FigureUnit::Percent => "%",
         }
     }
 }

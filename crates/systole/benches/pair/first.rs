@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use systole_sys::netlink::{KernelEvent, Watch};
+use systole_sys::netlink::{KernelEvent, NetlinkWatch};
 use systole_sys::wait::{self, PollFd, PollFlags, monotonic_ns};
 
 /// A thread that waits for the first new address.
@@ -28,7 +28,7 @@ impl FirstAddress {
         let told = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))?;
-            let mut watch = Watch::open()?;
+            let mut watch = NetlinkWatch::open()?;
             ready.send(())?;
             first(&mut watch, &told)
         });
@@ -44,7 +44,7 @@ impl FirstAddress {
     }
 }
 
-fn first(watch: &mut Watch, ending: &AtomicBool) -> Result<Option<u64>> {
+fn first(watch: &mut NetlinkWatch, ending: &AtomicBool) -> Result<Option<u64>> {
     while !ending.load(Ordering::SeqCst) {
         let mut fds = [PollFd::from_borrowed_fd(watch.as_fd(), PollFlags::IN)];
         wait::poll(&mut fds, Some(Duration::from_millis(100)))?;

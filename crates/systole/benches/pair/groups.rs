@@ -1,25 +1,27 @@
 //! Measures the idle cost and the failover time of hundreds of groups with one address each.
 
 use crate::clock;
-use crate::figures::{Bar, Figure, Figures, Unit};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
 use crate::idle::busy_percent;
-use crate::room::{FAST, Room};
+use crate::room::{BenchmarkPair, FAST};
 use anyhow::{Context, Result, bail};
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use systole_lab::{Side, Stop};
+use systole_lab::{PairSide, StopSignal};
 
 const RUNS: usize = 3;
 const WINDOW: Duration = Duration::from_secs(10);
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    for (count, share_bar, last_bar) in [(300, Bar::None, Bar::None), (1000, Bar::Median(5.0), Bar::Median(0.5))] {
-        let mut pair = Room::new(stop, FAST, &haresources(count), false)?;
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
+    for (count, share_bar, last_bar) in
+        [(300, FigureTarget::None, FigureTarget::None), (1000, FigureTarget::Median(5.0), FigureTarget::Median(0.5))]
+    {
+        let mut pair = BenchmarkPair::new(stop, FAST, &haresources(count), false)?;
         // Use no serial link: a heartbeat with this many groups would occupy it for seconds.
         let files = format!("{FAST}udpport 694\nbcast eth0\nauto_failback off\nnode alpha beta\n");
-        pair.at(Side::Alpha).node.write("ha.cf", &files, 0o644)?;
-        pair.at(Side::Beta).node.write("ha.cf", &files, 0o644)?;
+        pair.at(PairSide::Alpha).node.write("ha.cf", &files, 0o644)?;
+        pair.at(PairSide::Beta).node.write("ha.cf", &files, 0o644)?;
         pair.start_both()?;
         let (mut share, mut last) = (Vec::new(), Vec::new());
         for number in 1..=RUNS {
@@ -32,7 +34,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         figures.add(Figure {
             what: format!("Processor time of the active node with {count} idle groups"),
             bar: share_bar,
-            unit: Unit::Percent,
+            unit: FigureUnit::Percent,
             values: share,
             method: "keepalive 200 ms, one address in each group, one link. Processor time of both daemon \
                  processes, in percent of one core, over 10 s."
@@ -41,7 +43,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         figures.add(Figure {
             what: format!("Failure detection to the last of {count} groups"),
             bar: last_bar,
-            unit: Unit::Seconds,
+            unit: FigureUnit::Seconds,
             values: last,
             method: "Power failure of the active node. From the standby's log entry `peer_dead` until the client \
                  receives the announcement of the last address."
@@ -52,7 +54,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
 }
 
 /// Cuts the power, and returns the seconds from the failure detection to the last address.
-fn take(pair: &mut Room, owner: Side, count: u32) -> Result<f64> {
+fn take(pair: &mut BenchmarkPair, owner: PairSide, count: u32) -> Result<f64> {
     let taker = owner.other();
     let cut_ns = clock::of_instant(pair.at_mut(owner).node.power_cut()?);
     let all = count as usize;

@@ -1,20 +1,21 @@
 //! Measures the memory and processor time of an idle daemon.
 
-use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{FASTEST, Room, TUTORIAL, WEB};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
+use crate::room::{BenchmarkPair, FASTEST, TUTORIAL, WEB};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::{Side, Stop};
+use systole_lab::{PairSide, StopSignal};
 
 /// The length of one sample.
 const WINDOW: Duration = Duration::from_secs(10);
 const WINDOWS: usize = 3;
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    for (times, name, bar, memory) in
-        [(TUTORIAL, "keepalive 2 s", Bar::Median(0.03), true), (FASTEST, "keepalive 10 ms", Bar::Median(1.0), false)]
-    {
-        let mut pair = Room::up(stop, times, WEB, false)?;
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
+    for (times, name, bar, memory) in [
+        (TUTORIAL, "keepalive 2 s", FigureTarget::Median(0.03), true),
+        (FASTEST, "keepalive 10 ms", FigureTarget::Median(1.0), false),
+    ] {
+        let mut pair = BenchmarkPair::up(stop, times, WEB, false)?;
         let (mut share, mut size) = (Vec::new(), Vec::new());
         for _ in 0..WINDOWS {
             window(&mut pair, &mut share, &mut size)?;
@@ -22,8 +23,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         if memory {
             figures.add(Figure {
                 what: "Memory of an idle daemon".into(),
-                bar: Bar::Median(8.0),
-                unit: Unit::Mebibytes,
+                bar: FigureTarget::Median(8.0),
+                unit: FigureUnit::Mebibytes,
                 values: size,
                 method: "PSS of both processes (/proc/PID/smaps_rollup), three samples on each node. Each node runs \
                      its own copy of the executable, so only the host's libraries are shared."
@@ -33,7 +34,7 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
         figures.add(Figure {
             what: format!("Processor time of an idle node, {name}"),
             bar,
-            unit: Unit::Percent,
+            unit: FigureUnit::Percent,
             values: share,
             method: "Processor time of both processes (/proc/PID/task/*/schedstat) in percent of one core. Three \
                  samples of 10 s on each node, two links."
@@ -43,8 +44,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     Ok(())
 }
 
-fn window(pair: &mut Room, share: &mut Vec<f64>, size: &mut Vec<f64>) -> Result<()> {
-    let sides = Side::BOTH;
+fn window(pair: &mut BenchmarkPair, share: &mut Vec<f64>, size: &mut Vec<f64>) -> Result<()> {
+    let sides = PairSide::BOTH;
     let from = Instant::now();
     let before = sides.map(|side| pair.processes(side).and_then(busy_ns));
     pair.idle(WINDOW)?;
@@ -61,7 +62,7 @@ fn window(pair: &mut Room, share: &mut Vec<f64>, size: &mut Vec<f64>) -> Result<
 }
 
 /// The share of one core that a node takes within `span`, in percent.
-pub fn busy_percent(pair: &mut Room, side: Side, span: Duration) -> Result<f64> {
+pub fn busy_percent(pair: &mut BenchmarkPair, side: PairSide, span: Duration) -> Result<f64> {
     let (from, before) = (Instant::now(), busy_ns(pair.processes(side)?)?);
     pair.idle(span)?;
     let busy = busy_ns(pair.processes(side)?)?.saturating_sub(before);

@@ -1,34 +1,34 @@
 //! Measures the outage of a power failure, an unplugged cable, a switchover and a clean stop, with the tutorial's
 //! timers.
 
-use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{Room, TUTORIAL, WEB};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
+use crate::room::{BenchmarkPair, TUTORIAL, WEB};
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Side, Stop};
+use systole_lab::{PairSide, StopSignal};
 
 /// A node that has just started waits two heartbeat intervals before it takes anything over.
 const SETTLED: Duration = Duration::from_secs(4);
 
 /// Makes the group leave the active node, and returns the time just before.
-type Cause = fn(&mut Room, Side) -> Result<Instant>;
+type MoveTrigger = fn(&mut BenchmarkPair, PairSide) -> Result<Instant>;
 /// Restores the pair after a run.
-type RepairAction = fn(&mut Room, Side) -> Result<()>;
+type RepairAction = fn(&mut BenchmarkPair, PairSide) -> Result<()>;
 
-struct Trial {
+struct MoveTrial {
     what: &'static str,
-    bar: Bar,
+    bar: FigureTarget,
     runs: usize,
-    cause: Cause,
+    cause: MoveTrigger,
     repair: RepairAction,
     method: &'static str,
 }
 
-const TRIALS: [Trial; 4] = [
-    Trial {
+const TRIALS: [MoveTrial; 4] = [
+    MoveTrial {
         what: "Power failure, tutorial profile",
-        bar: Bar::Each(0.5),
+        bar: FigureTarget::Each(0.5),
         runs: 5,
         cause: |pair, owner| {
             pair.idle(SETTLED)?;
@@ -42,17 +42,17 @@ const TRIALS: [Trial; 4] = [
              node's first, with a request every 5 ms. The serial link signals the power failure; both nodes had \
              run for 4 s.",
     },
-    Trial {
+    MoveTrial {
         what: "Network cable unplugged, serial link up",
-        bar: Bar::Median(0.2),
+        bar: FigureTarget::Median(0.2),
         runs: 11,
         cause: |pair, owner| pair.at_mut(owner).node.unplug(),
         repair: |pair, owner| pair.at_mut(owner).node.plug().map(drop),
         method: "Measured like the power failure; the switch port goes down.",
     },
-    Trial {
+    MoveTrial {
         what: "Switchover, cold Apache",
-        bar: Bar::Median(0.10),
+        bar: FigureTarget::Median(0.10),
         runs: 11,
         cause: |pair, owner| {
             let at = Instant::now();
@@ -62,9 +62,9 @@ const TRIALS: [Trial; 4] = [
         repair: |_, _| Ok(()),
         method: "Measured like the power failure; `systole standby` on the active node.",
     },
-    Trial {
+    MoveTrial {
         what: "Clean stop of the active node, cold Apache",
-        bar: Bar::None,
+        bar: FigureTarget::None,
         runs: 11,
         cause: |pair, owner| {
             let at = Instant::now();
@@ -83,21 +83,21 @@ const TRIALS: [Trial; 4] = [
     },
 ];
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Room::up(stop, TUTORIAL, WEB, true)?;
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
+    let mut pair = BenchmarkPair::up(stop, TUTORIAL, WEB, true)?;
     for trial in TRIALS {
         let mut values = Vec::new();
         for number in 1..=trial.runs {
             values.push(run(&mut pair, &trial).with_context(|| format!("{}, run {number}", trial.what))?);
         }
-        let Trial { what, bar, method, .. } = trial;
-        figures.add(Figure { what: what.into(), bar, unit: Unit::Seconds, values, method: method.into() });
+        let MoveTrial { what, bar, method, .. } = trial;
+        figures.add(Figure { what: what.into(), bar, unit: FigureUnit::Seconds, values, method: method.into() });
     }
     Ok(())
 }
 
 /// Seconds of outage.
-fn run(pair: &mut Room, trial: &Trial) -> Result<f64> {
+fn run(pair: &mut BenchmarkPair, trial: &MoveTrial) -> Result<f64> {
     let owner = pair.settled()?;
     let from = (trial.cause)(pair, owner)?;
     pair.first_page(owner.other().name(), from)?;

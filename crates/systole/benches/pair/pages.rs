@@ -1,12 +1,12 @@
 //! Benchmarks the status page: heartbeat lateness and scrape time with 500 event streams, and how soon it shows a
 //! failover.
 
-use crate::beats::{Part, add, part};
-use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{FAST, FASTEST, Room, WEB};
+use crate::beats::{LatenessSamples, add, part};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
+use crate::room::{BenchmarkPair, FAST, FASTEST, WEB};
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::{Process, Side, Stop};
+use systole_lab::{LabProcess, PairSide, StopSignal};
 
 const SPAN: Duration = Duration::from_secs(30);
 /// Two programs hold 250 streams each.
@@ -14,22 +14,22 @@ const PAGES: [&str; 2] = ["http://127.0.0.1:6940/events?[1-250]", "http://127.0.
 const SCRAPES: usize = 100;
 const TAKEOVERS: usize = 5;
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     open_pages(stop, figures)?;
     takeovers(stop, figures)
 }
 
-fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Room::up(stop, FASTEST, WEB, false)?;
-    let _web = serve(&mut pair, Side::Alpha)?;
-    let (mut quiet, mut watched) = (Part::default(), Part::default());
+fn open_pages(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
+    let mut pair = BenchmarkPair::up(stop, FASTEST, WEB, false)?;
+    let _web = serve(&mut pair, PairSide::Alpha)?;
+    let (mut quiet, mut watched) = (LatenessSamples::default(), LatenessSamples::default());
     let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
     let streams = PAGES.map(|pages| {
         let words =
             ["curl", "-sN", "-o", "/dev/null", "--parallel", "--parallel-immediate", "--parallel-max", "250", pages];
         pair.alpha.node.spawn("pages", &words)
     });
-    let _streams = streams.into_iter().collect::<Result<Vec<Process>>>()?;
+    let _streams = streams.into_iter().collect::<Result<Vec<LabProcess>>>()?;
     pair.until("500 event streams", |_| {
         let open = pair.alpha.node.sh("ss -Htn state established sport = :6940 | wc -l")?.out;
         Ok((open.trim() == "500").then_some(()))
@@ -44,15 +44,15 @@ fn open_pages(stop: &Stop, figures: &mut Figures) -> Result<()> {
     });
     figures.add(Figure {
         what: "Answer to a scrape of /metrics beside 500 event streams".into(),
-        bar: Bar::Each(50.0),
-        unit: Unit::Milliseconds,
+        bar: FigureTarget::Each(50.0),
+        unit: FigureUnit::Milliseconds,
         values: took.collect::<Result<Vec<f64>>>()?,
         method: "Total time of sequential requests from the same node, as reported by curl.".into(),
     });
     Ok(())
 }
 
-fn serve(pair: &mut Room, side: Side) -> Result<Process> {
+fn serve(pair: &mut BenchmarkPair, side: PairSide) -> Result<LabProcess> {
     let web = pair.at(side).node.spawn("web", &["systole", "web"])?;
     pair.until("the page", |_| {
         let asked = pair.at(side).node.sh("curl -sf -o /dev/null http://127.0.0.1:6940/")?;
@@ -62,14 +62,14 @@ fn serve(pair: &mut Room, side: Side) -> Result<Process> {
 }
 
 /// Cuts the active node's power while the standby's status page is open.
-fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
+fn takeovers(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     let mut values = Vec::new();
     for _ in 0..TAKEOVERS {
-        let mut pair = Room::up(stop, FAST, WEB, true)?;
-        let _web = serve(&mut pair, Side::Beta)?;
+        let mut pair = BenchmarkPair::up(stop, FAST, WEB, true)?;
+        let _web = serve(&mut pair, PairSide::Beta)?;
         let _stream =
             pair.beta.node.spawn("page", &["curl", "-sN", "-o", "/var/page", "http://127.0.0.1:6940/events"])?;
-        let shown = |pair: &Room, owner: &str| {
+        let shown = |pair: &BenchmarkPair, owner: &str| {
             let text = std::fs::read_to_string(pair.beta.node.disk("/var").join("page")).unwrap_or_default();
             text.lines().rfind(|line| line.starts_with("data:")).is_some_and(|line| line.contains(owner))
         };
@@ -77,13 +77,13 @@ fn takeovers(stop: &Stop, figures: &mut Figures) -> Result<()> {
         let cut = pair.alpha.node.power_cut()?;
         let told =
             pair.until("the takeover on the page", |_| Ok(shown(&pair, "\"owners\":[\"beta\"]").then(Instant::now)))?;
-        let served = pair.first_page(Side::Beta.name(), cut)?;
+        let served = pair.first_page(PairSide::Beta.name(), cut)?;
         values.push(told.saturating_duration_since(served).as_secs_f64());
     }
     figures.add(Figure {
         what: "Delay until the status page shows a failover".into(),
-        bar: Bar::Each(2.0),
-        unit: Unit::Seconds,
+        bar: FigureTarget::Each(2.0),
+        unit: FigureUnit::Seconds,
         values,
         method: "Power failure, deadtime 2 s. From the new active node's first response to the update in its event \
              stream; zero if the update came first."

@@ -5,24 +5,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use systole_sys::realtime;
-use systole_sys::wait::{self, PollFd, PollFlags, Timer, monotonic_ns};
+use systole_sys::wait::{self, PollFd, PollFlags, TimerFd, monotonic_ns};
 
 /// The reference thread. It runs until `lateness` is called.
 #[derive(Debug)]
-pub struct Reference {
+pub struct ReferenceThread {
     thread: JoinHandle<Result<Vec<u64>>>,
     ending: Arc<AtomicBool>,
 }
 
-impl Reference {
-    pub fn start(period_ns: u64) -> Reference {
+impl ReferenceThread {
+    pub fn start(period_ns: u64) -> ReferenceThread {
         let ending = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
             realtime::become_fifo(None)?;
             sleep_to_the_grid(period_ns, &told)
         });
-        Reference { thread, ending }
+        ReferenceThread { thread, ending }
     }
 
     /// Stops the thread, and returns its lateness in each interval, in nanoseconds.
@@ -33,7 +33,7 @@ impl Reference {
 }
 
 fn sleep_to_the_grid(period_ns: u64, ending: &AtomicBool) -> Result<Vec<u64>> {
-    let timer = Timer::new()?;
+    let timer = TimerFd::new()?;
     let mut late = Vec::new();
     let mut due_ns = monotonic_ns() + period_ns;
     while !ending.load(Ordering::SeqCst) {

@@ -8,15 +8,15 @@ const BUNDLE_NS: u64 = 200_000;
 
 /// The heartbeat schedule of one sender, estimated while it was idle.
 #[derive(Debug, Clone, Copy)]
-pub struct Rhythm {
+pub struct HeartbeatSchedule {
     period_ns: u64,
     origin_ns: u64,
 }
 
-impl Rhythm {
+impl HeartbeatSchedule {
     /// Finds the most common phase of these heartbeats. Returns `None` if there are none.
-    pub fn learn(beats: &[u64], period_ns: u64) -> Option<Rhythm> {
-        let from = |origin_ns: u64| Rhythm { period_ns, origin_ns };
+    pub fn learn(beats: &[u64], period_ns: u64) -> Option<HeartbeatSchedule> {
+        let from = |origin_ns: u64| HeartbeatSchedule { period_ns, origin_ns };
         let followers = |origin: &u64| beats.iter().filter(|at| from(*origin).behind(**at) < BUNDLE_NS).count();
         beats.iter().copied().max_by_key(followers).map(from)
     }

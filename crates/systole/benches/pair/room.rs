@@ -1,10 +1,10 @@
 //! A lab pair with the configuration of a benchmark, and a packet sniffer.
 
-use crate::eye::Eye;
+use crate::eye::PacketSniffer;
 use anyhow::{Context, Result};
 use std::ops::{Deref, DerefMut};
 use std::time::{Duration, Instant};
-use systole_lab::{Logs, Member, Seen, Side, Status, Stop, Wiring};
+use systole_lab::{DaemonNode, LabProcessInfo, Logs, PairOptions, PairSide, StatusJson, StopSignal};
 
 /// One group with an address and a cold Apache, which runs only on the active node.
 pub const WEB: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
@@ -17,65 +17,68 @@ pub const SECRET: &str = "a-secret-of-the-bench";
 /// The interval between client requests.
 const PERIOD: Duration = Duration::from_millis(5);
 
-pub struct Room {
-    pub eye: Eye,
-    pair: systole_lab::Pair,
+pub struct BenchmarkPair {
+    pub eye: PacketSniffer,
+    pair: systole_lab::LabPair,
 }
 
-impl Deref for Room {
-    type Target = systole_lab::Pair;
+impl Deref for BenchmarkPair {
+    type Target = systole_lab::LabPair;
     fn deref(&self) -> &Self::Target {
         &self.pair
     }
 }
 
-impl DerefMut for Room {
+impl DerefMut for BenchmarkPair {
     fn deref_mut(&mut self) -> &mut Self::Target {
         &mut self.pair
     }
 }
 
-impl Room {
+impl BenchmarkPair {
     /// Creates and configures the nodes without starting the daemons. With `browser`, the client sends requests.
-    pub fn new(stop: &Stop, times: &str, haresources: &str, browser: bool) -> Result<Room> {
+    pub fn new(stop: &StopSignal, times: &str, haresources: &str, browser: bool) -> Result<BenchmarkPair> {
         let program = Some(env!("CARGO_BIN_EXE_systole").as_ref());
-        let wiring = Wiring { program, copied: true, watched: None, ..Wiring::default() };
-        let mut pair = systole_lab::Pair::new(stop, &wiring, |node| {
+        let wiring = PairOptions { program, copied: true, watched: None, ..PairOptions::default() };
+        let mut pair = systole_lab::LabPair::new(stop, &wiring, |node| {
             let media = "udpport 694\nbcast eth0\nserial /dev/ttyS0\nauto_failback off\nnode alpha beta\n";
             node.write("ha.cf", &format!("{times}{media}"), 0o644)?;
             node.write("haresources", haresources, 0o644)?;
             node.write("authkeys", &format!("auth 1\n1 sha1 {SECRET}\n"), 0o600)?;
-            Ok(Member::new(node))
+            Ok(DaemonNode::new(node))
         })?;
         if browser {
             pair.browse(PERIOD)?;
         }
-        Ok(Room { eye: Eye::open(pair.client.pid()).context("cannot capture packets on the client")?, pair })
+        Ok(BenchmarkPair {
+            eye: PacketSniffer::open(pair.client.pid()).context("cannot capture packets on the client")?,
+            pair,
+        })
     }
 
     /// Creates the pair, starts both daemons, and waits until it is healthy.
-    pub fn up(stop: &Stop, times: &str, haresources: &str, browser: bool) -> Result<Room> {
-        let mut room = Room::new(stop, times, haresources, browser)?;
+    pub fn up(stop: &StopSignal, times: &str, haresources: &str, browser: bool) -> Result<BenchmarkPair> {
+        let mut room = BenchmarkPair::new(stop, times, haresources, browser)?;
         room.start_both()?;
         Ok(room)
     }
 
     /// Starts both daemons and waits until all is well.
     pub fn start_both(&mut self) -> Result<()> {
-        Side::BOTH.into_iter().try_for_each(|side| self.start(side))?;
+        PairSide::BOTH.into_iter().try_for_each(|side| self.start(side))?;
         self.settled().map(drop)
     }
 
-    pub fn start(&mut self, side: Side) -> Result<()> {
+    pub fn start(&mut self, side: PairSide) -> Result<()> {
         self.at_mut(side).launch(&["systoled", "--log", "json"])
     }
 
-    pub fn standby(&self, side: Side) -> Result<()> {
+    pub fn standby(&self, side: PairSide) -> Result<()> {
         self.at(side).command(&["standby"])?.ok("systole standby").map(drop)
     }
 
     /// Waits until the pair is healthy, and one node runs all groups and responds steadily. Returns that node.
-    pub fn settled(&self) -> Result<Side> {
+    pub fn settled(&self) -> Result<PairSide> {
         let owner = self.until("both nodes online, all links up and one active node", |pair| {
             let (first, second) = (owner(&pair.alpha)?, owner(&pair.beta)?);
             Ok(first.filter(|_| first == second))
@@ -83,31 +86,32 @@ impl Room {
         let from = Instant::now();
         self.until("100 consecutive responses", |pair| {
             let steady = pair.prober.look(|seen| seen.steady(from, owner.name(), 100));
-            Ok((steady || !pair.prober.is_asking()).then_some(owner))
+            Ok((steady || !pair.prober.is_running()).then_some(owner))
         })
     }
 
     /// Returns the times at which a node logged this event, in Unix milliseconds.
-    pub fn logged(&self, side: Side, event: &str) -> Vec<u64> {
-        let text = self.at(side).said();
+    pub fn logged(&self, side: PairSide, event: &str) -> Vec<u64> {
+        let text = self.at(side).daemon_log();
         let lines = text.lines().filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok());
         lines.filter(|line| line["event"]["event"] == event).filter_map(|line| line["at_ms"].as_u64()).collect()
     }
 
     /// The host's process ids of heart and hands.
-    pub fn processes(&self, side: Side) -> Result<[u32; 2]> {
+    pub fn processes(&self, side: PairSide) -> Result<[u32; 2]> {
         let member = self.at(side);
         Ok([
             member.alive()?.pid(),
-            *member.node.pids(Seen::is_hands)?.first().context("the hands process is not running")?,
+            *member.node.pids(LabProcessInfo::is_hands)?.first().context("the hands process is not running")?,
         ])
     }
 }
 
 /// Returns the node that runs all groups, if this node reports a healthy pair.
-fn owner(member: &Member) -> Result<Option<Side>> {
+fn owner(member: &DaemonNode) -> Result<Option<PairSide>> {
     member.alive().with_context(|| member.logs())?;
-    let status = Status::of(&member.node)?;
-    let owns = |side: &Side| status.groups.iter().all(|group| group.fitness == "fit" && group.owners == [side.name()]);
-    Ok(Side::BOTH.into_iter().find(owns).filter(|_| status.is_settled()))
+    let status = StatusJson::of(&member.node)?;
+    let owns =
+        |side: &PairSide| status.groups.iter().all(|group| group.fitness == "fit" && group.owners == [side.name()]);
+    Ok(PairSide::BOTH.into_iter().find(owns).filter(|_| status.is_settled()))
 }

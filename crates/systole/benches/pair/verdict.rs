@@ -1,34 +1,34 @@
 //! Measures the stages of a failover after a power failure: detection, address announcement and first response.
 
 use crate::clock;
-use crate::figures::{Bar, Figure, Figures, Unit};
-use crate::room::{FAST, Room, WEB};
+use crate::figures::{Figure, FigureTarget, FigureUnit, Figures};
+use crate::room::{BenchmarkPair, FAST, WEB};
 use anyhow::{Context, Result};
-use systole_lab::{ADDRESS, Stop};
+use systole_lab::{ADDRESS, StopSignal};
 
 const RUNS: usize = 11;
 
 /// The durations of one failover, in seconds.
-struct Run {
+struct FailoverTimes {
     page_after_cut: f64,
     page_after_verdict: f64,
     announced_after_verdict: f64,
     announced_after_start: f64,
 }
 
-pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
-    let mut pair = Room::up(stop, FAST, WEB, true)?;
+pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
+    let mut pair = BenchmarkPair::up(stop, FAST, WEB, true)?;
     let mut runs = Vec::new();
     for number in 1..=RUNS {
         runs.push(run(&mut pair).with_context(|| format!("power failure {number}"))?);
     }
-    let of = |value: fn(&Run) -> f64| runs.iter().map(value).collect::<Vec<f64>>();
+    let of = |value: fn(&FailoverTimes) -> f64| runs.iter().map(value).collect::<Vec<f64>>();
     let method =
         |text: &str| format!("Power failure of the active node, keepalive 200 ms, deadtime 2 s, two links. {text}");
     figures.add(Figure {
         what: "Failure detection to first response, cold Apache".into(),
-        bar: Bar::Median(0.10),
-        unit: Unit::Seconds,
+        bar: FigureTarget::Median(0.10),
+        unit: FigureUnit::Seconds,
         values: of(|run| run.page_after_verdict),
         method: method(
             "From the standby's log entry `peer_dead` to the client's first response, with a request every 5 ms.",
@@ -36,8 +36,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     });
     figures.add(Figure {
         what: "Failure detection to gratuitous ARP".into(),
-        bar: Bar::Median(1.0),
-        unit: Unit::Milliseconds,
+        bar: FigureTarget::Median(1.0),
+        unit: FigureUnit::Milliseconds,
         values: of(|run| run.announced_after_start * 1e3),
         method: method(
             "From the heartbeat that claims the group, sent at the moment of detection, to the first gratuitous \
@@ -46,8 +46,8 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     });
     figures.add(Figure {
         what: "Failure detection to gratuitous ARP, by the log".into(),
-        bar: Bar::None,
-        unit: Unit::Milliseconds,
+        bar: FigureTarget::None,
+        unit: FigureUnit::Milliseconds,
         values: of(|run| run.announced_after_verdict * 1e3),
         method: method(
             "From the log entry to the ARP. Up to 1 ms too long, because the log truncates to milliseconds.",
@@ -55,15 +55,15 @@ pub fn measure(stop: &Stop, figures: &mut Figures) -> Result<()> {
     });
     figures.add(Figure {
         what: "Power failure to first response, deadtime 2 s".into(),
-        bar: Bar::Each(2.3),
-        unit: Unit::Seconds,
+        bar: FigureTarget::Each(2.3),
+        unit: FigureUnit::Seconds,
         values: of(|run| run.page_after_cut),
         method: method("From the power failure to the client's first response. The target is deadtime + 0.3 s."),
     });
     Ok(())
 }
 
-fn run(pair: &mut Room) -> Result<Run> {
+fn run(pair: &mut BenchmarkPair) -> Result<FailoverTimes> {
     let owner = pair.settled()?;
     let taker = owner.other();
     let cut = pair.at_mut(owner).node.power_cut()?;
@@ -83,7 +83,7 @@ fn run(pair: &mut Room) -> Result<Run> {
     pair.at_mut(owner).node.power_on()?;
     pair.start(owner)?;
     pair.settled()?;
-    Ok(Run {
+    Ok(FailoverTimes {
         page_after_cut: clock::seconds(cut_ns, page_ns),
         page_after_verdict: clock::seconds(verdict_ns, page_ns),
         announced_after_verdict: clock::seconds(verdict_ns, announced_ns),

@@ -1,6 +1,6 @@
 //! `systole standby`, `takeover`, `move` and `cleanup`: sends the request, waits, and prints the result.
 
-use super::client::{Client, ClientError, Look};
+use super::client::{ClientError, ControlClient, StatusQuery};
 use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
@@ -10,28 +10,28 @@ use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use systole_core::{Ask, ClaimState, NodeName, Status, Which};
+use systole_core::{ClaimState, ClusterRequest, ClusterStatus, GroupSelection, NodeName};
 use systole_sys::wait::wall_ms;
 
 /// After this delay, the command prints what it is waiting for.
-const SILENCE: Duration = Duration::from_secs(1);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// Arguments shared by `systole standby` and `systole takeover`.
 #[derive(Debug, Clone, Args)]
-pub struct WhichArgs {
+pub struct GroupSelectionArgs {
     /// The groups to move: all, local (this is their home node), foreign (they have another home node) or failback
     /// (same as foreign)
-    #[arg(value_enum, default_value_t = Word::All, hide_possible_values = true)]
-    which: Word,
+    #[arg(value_enum, default_value_t = GroupSelector::All, hide_possible_values = true)]
+    which: GroupSelector,
     #[command(flatten)]
-    wait: Wait,
+    wait: TimeoutArgs,
 }
 
 /// Arguments of `systole takeover`.
 #[derive(Debug, Clone, Args)]
 pub struct TakeoverArgs {
     #[command(flatten)]
-    groups: WhichArgs,
+    groups: GroupSelectionArgs,
     /// Confirm that the peer is off. This overrides a lost quorum, and after a start waits only deadtime instead of
     /// initdead. If the peer is still running, it can cause a split brain
     #[arg(long)]
@@ -49,7 +49,7 @@ pub struct MoveArgs {
     /// The node to move it to
     node: String,
     #[command(flatten)]
-    wait: Wait,
+    wait: TimeoutArgs,
 }
 
 /// Arguments of `systole cleanup`.
@@ -58,11 +58,11 @@ pub struct CleanupArgs {
     /// A group's name, its service address, or a service unique to it [default: all groups]
     group: Option<String>,
     #[command(flatten)]
-    wait: Wait,
+    wait: TimeoutArgs,
 }
 
 #[derive(Debug, Clone, Copy, Args)]
-struct Wait {
+struct TimeoutArgs {
     /// How long to wait for the result; the operation continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
     timeout: u32,
@@ -70,35 +70,35 @@ struct Wait {
 
 /// The group selectors of `hb_standby` and `hb_takeover`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Word {
+enum GroupSelector {
     All,
     Local,
     Foreign,
     Failback,
 }
 
-impl From<Word> for Which {
-    fn from(word: Word) -> Which {
+impl From<GroupSelector> for GroupSelection {
+    fn from(word: GroupSelector) -> GroupSelection {
         match word {
-            Word::All => Which::All,
-            Word::Local => Which::Local,
-            Word::Foreign => Which::Foreign,
-            Word::Failback => Which::Failback,
+            GroupSelector::All => GroupSelection::All,
+            GroupSelector::Local => GroupSelection::Local,
+            GroupSelector::Foreign => GroupSelection::Foreign,
+            GroupSelector::Failback => GroupSelection::Failback,
         }
     }
 }
 
 /// `systole standby`
-pub fn standby(arguments: &WhichArgs, paths: &Paths) -> ExitCode {
-    act(Ask::Standby { which: arguments.which.into() }, arguments.wait, paths)
+pub fn standby(arguments: &GroupSelectionArgs, paths: &Paths) -> ExitCode {
+    act(ClusterRequest::Standby { which: arguments.which.into() }, arguments.wait, paths)
 }
 
 /// `systole takeover`
 pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths: &Paths) -> ExitCode {
     match (groups.which, now) {
-        (which, false) => act(Ask::Takeover { which: which.into() }, groups.wait, paths),
-        (Word::All, true) if *accept_loss => act(Ask::AcceptLoss, groups.wait, paths),
-        (Word::All, true) => act(Ask::TakeoverNow, groups.wait, paths),
+        (which, false) => act(ClusterRequest::Takeover { which: which.into() }, groups.wait, paths),
+        (GroupSelector::All, true) if *accept_loss => act(ClusterRequest::AcceptLoss, groups.wait, paths),
+        (GroupSelector::All, true) => act(ClusterRequest::TakeoverNow, groups.wait, paths),
         (_, true) => output::fail(exit::REFUSED, "--now always applies to all groups; run: systole takeover --now"),
     }
 }
@@ -106,7 +106,7 @@ pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths:
 /// `systole move`
 pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
     match NodeName::new(&arguments.node) {
-        Ok(node) => act(Ask::Move { group: arguments.group.clone(), node }, arguments.wait, paths),
+        Ok(node) => act(ClusterRequest::Move { group: arguments.group.clone(), node }, arguments.wait, paths),
         Err(error) => {
             output::fail(exit::REFUSED, format!("'{}' is not a valid node name: {error}", clean(&arguments.node, 200)))
         }
@@ -115,15 +115,16 @@ pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
 
 /// `systole cleanup`
 pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
-    act(Ask::Cleanup { group: arguments.group.clone() }, arguments.wait, paths)
+    act(ClusterRequest::Cleanup { group: arguments.group.clone() }, arguments.wait, paths)
 }
 
-fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
-    let (client, hurried) = (Client::of(paths), matches!(ask, Ask::TakeoverNow | Ask::AcceptLoss));
+fn act(ask: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
+    let (client, hurried) =
+        (ControlClient::of(paths), matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss));
     let (asking, answered) = mpsc::channel::<()>();
     let explain = move || {
-        while answered.recv_timeout(SILENCE) == Err(RecvTimeoutError::Timeout) {
-            let seen = client.within(SILENCE).ask(Look).ok();
+        while answered.recv_timeout(EXPLAIN_AFTER) == Err(RecvTimeoutError::Timeout) {
+            let seen = client.within(EXPLAIN_AFTER).request(StatusQuery).ok();
             if let Some(text) = seen.and_then(|seen| delay(&seen.status, hurried)) {
                 return eprint!("{}", terminal::fit(&(clean(&text, 1000) + "\n")));
             }
@@ -132,14 +133,14 @@ fn act(ask: Ask, wait: Wait, paths: &Paths) -> ExitCode {
     report(std::thread::scope(|scope| {
         // If no thread can be created, the request still goes ahead without the explanation.
         let _ = std::thread::Builder::new().spawn_scoped(scope, explain);
-        let answer = client.within(Duration::from_secs(wait.timeout.into())).ask(ask);
+        let answer = client.within(Duration::from_secs(wait.timeout.into())).request(ask);
         drop(asking);
         answer
     }))
 }
 
 /// Explains the delay of groups that this node wants to start and that run nowhere.
-fn delay(status: &Status, hurried: bool) -> Option<String> {
+fn delay(status: &ClusterStatus, hurried: bool) -> Option<String> {
     let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
     let (first, name) = (wanted.first()?, several(wanted.iter().map(|group| group.label())));
     let Some(wait) = &first.waits else { return Some(format!("{name} is waiting to start: {}", first.why)) };
@@ -160,7 +161,7 @@ pub fn report(answer: Result<String, ClientError>) -> ExitCode {
 pub fn outcome(answer: Result<String, ClientError>) -> (u8, String) {
     match answer {
         Ok(said) => (0, said),
-        Err(ClientError::Late { after }) => {
+        Err(ClientError::Timeout { after }) => {
             let seconds = after.as_secs();
             (
                 exit::REFUSED,
@@ -186,6 +187,6 @@ mod tests {
         let (code, text) = outcome(Err(nobody));
         assert_eq!(code, 3);
         assert!(text.contains("/run/x") && text.contains("systoled is not running"), "{text}");
-        assert_eq!(outcome(Err(ClientError::Late { after: Duration::from_secs(120) })).0, 1);
+        assert_eq!(outcome(Err(ClientError::Timeout { after: Duration::from_secs(120) })).0, 1);
     }
 }

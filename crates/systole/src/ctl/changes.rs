@@ -5,11 +5,11 @@ use crate::hands::executor::lines;
 use crate::machine::surroundings;
 use crate::paths::Paths;
 use crate::state::accepted;
-use systole_config::{Changes, Group, Resource, Severity};
+use systole_config::{Resource, ResourceChanges, ResourceGroup, Severity};
 
 /// The changes that the next daemon will apply when it starts.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Work {
+pub struct RestartChanges {
     /// One message for each resource that will be started or stopped.
     pub lines: Vec<String>,
     /// The current keys of the groups in which a running service will be restarted.
@@ -20,7 +20,7 @@ pub struct Work {
 ///
 /// # Errors
 /// Fails if the configuration on disk has errors.
-pub fn of_restart(paths: &Paths) -> anyhow::Result<Work> {
+pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
     let (sources, around) = surroundings::gather(paths);
     let reading = systole_config::read(&sources, &around);
     let denied = around.my_uid != 0;
@@ -28,7 +28,7 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<Work> {
         Some(configuration) => Ok(between(lines::read(&paths.run_dir).as_deref(), &configuration.groups)),
         None if denied => {
             let why = "cannot list the changes, because only root can read authkeys; run this with sudo";
-            Ok(Work { lines: vec![why.to_owned()], interrupts: Vec::new() })
+            Ok(RestartChanges { lines: vec![why.to_owned()], interrupts: Vec::new() })
         }
         None => {
             let first = reading.diagnostics.into_iter().find(|found| found.severity == Severity::Error);
@@ -43,7 +43,7 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<Work> {
 }
 
 /// Compares two versions of haresources. `before` is `None` if the running version is unknown.
-fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
+fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
     let (mut said, mut interrupts, known) = (Vec::new(), Vec::new(), before.is_some());
     let before = before.unwrap_or_default();
     let (labels, old_labels) = (systole_config::labels(after), systole_config::labels(before));
@@ -55,11 +55,11 @@ fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
             }
             continue;
         };
-        let changes = Changes::between(&earlier.resources, &group.resources);
+        let changes = ResourceChanges::between(&earlier.resources, &group.resources);
         for ended in &changes.ended {
             let word = &ended.resource.word;
-            interrupts.extend(ended.again.is_some().then(|| earlier.key.clone()));
-            said.push(match &ended.again {
+            interrupts.extend(ended.restart_cause.is_some().then(|| earlier.key.clone()));
+            said.push(match &ended.restart_cause {
                 None => {
                     let stays = stays_for(&ended.resource, after, group);
                     format!("{key}: {word} was removed from the group and will be stopped{stays}")
@@ -76,16 +76,17 @@ fn between(before: Option<&[Group]>, after: &[Group]) -> Work {
         let stays: String = old.resources.iter().map(|resource| stays_for(resource, after, old)).collect();
         format!("{}: the group was removed and will be stopped if it runs here{stays}", old_labels[&old.key])
     }));
-    Work { lines: said, interrupts }
+    RestartChanges { lines: said, interrupts }
 }
 
 /// Returns a note if another group shares the service, because only the last group on the node stops it.
-fn stays_for(resource: &Resource, after: &[Group], but: &Group) -> String {
-    if !resource.is_for_many() || resource.address().is_some() {
+fn stays_for(resource: &Resource, after: &[ResourceGroup], but: &ResourceGroup) -> String {
+    if !resource.is_shareable() || resource.address().is_some() {
         return String::new();
     }
     let identity = resource.identity();
-    let has = |group: &&Group| group.id != but.id && group.resources.iter().any(|other| other.identity() == identity);
+    let has =
+        |group: &&ResourceGroup| group.id != but.id && group.resources.iter().any(|other| other.identity() == identity);
     let other = identity.is_some().then(|| after.iter().find(has)).flatten();
     other.map_or_else(String::new, |other| {
         format!("; {} keeps running as part of {}", resource.word, systole_config::labels(after)[&other.key])

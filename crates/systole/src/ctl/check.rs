@@ -21,7 +21,7 @@ use render::rendered;
 use serde_json::json;
 use std::io::IsTerminal;
 use std::process::ExitCode;
-use systole_config::{FileKind, Fixed, Reading, Severity, Sources, Surroundings, fix, printable, read};
+use systole_config::{ConfigSources, FileKind, FixResult, HostFacts, ParseResult, Severity, fix, printable, read};
 
 /// The options of `systole check`.
 #[derive(Debug, Args)]
@@ -31,11 +31,11 @@ pub struct CheckArgs {
     fix: bool,
     /// Output format
     #[arg(long, value_enum, default_value = "human")]
-    format: Format,
+    format: CheckFormat,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Format {
+enum CheckFormat {
     /// Messages with their source lines
     Human,
     /// One JSON object per line: the diagnostics, then a summary
@@ -44,11 +44,11 @@ enum Format {
 
 /// Runs the command. Exits with 0 if all is fine, 1 for warnings, and 2 for errors.
 pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
-    if crate::witness::duties::are_of_this_machine(paths) {
-        return super::witness::here::check(paths, arguments.format == Format::Json, render);
+    if crate::witness::duties::is_witness_host(paths) {
+        return super::witness::here::check(paths, arguments.format == CheckFormat::Json, render);
     }
     let (sources, around) = surroundings::gather(paths);
-    let mut outcome = Outcome { reading: read(&sources, &around), applied: None, failed: None };
+    let mut outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
     if arguments.fix {
         let fixed = fix(&sources, &around);
         match write::all(&fixed) {
@@ -61,30 +61,30 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
             Err(error) => outcome.failed = Some(format!("{error:#}")),
         }
     }
-    if let Reading { configuration: Some(configuration), diagnostics, .. } = &mut outcome.reading {
+    if let ParseResult { configuration: Some(configuration), diagnostics, .. } = &mut outcome.reading {
         diagnostics.extend(super::copy::findings(configuration));
         diagnostics.extend(super::ocf::findings(configuration));
         diagnostics.extend(programs::findings(configuration));
         diagnostics.extend(preflight::findings(configuration));
     }
     let text = match arguments.format {
-        Format::Human => outcome.human(&sources, &around, &renderer()),
-        Format::Json => outcome.json(&around),
+        CheckFormat::Human => outcome.human(&sources, &around, &renderer()),
+        CheckFormat::Json => outcome.json(&around),
     };
     let bad = outcome.failed.is_some() || outcome.reading.count(Severity::Error) > 0;
-    output::tell(&text, if bad { 2 } else { u8::from(outcome.reading.count(Severity::Warning) > 0) })
+    output::print(&text, if bad { 2 } else { u8::from(outcome.reading.count(Severity::Warning) > 0) })
 }
 
-struct Outcome {
-    reading: Reading,
+struct CheckReport {
+    reading: ParseResult,
     /// The changes that `--fix` made, and its assumptions.
     applied: Option<(Vec<String>, Vec<String>)>,
     /// The error that prevented `--fix` from writing.
     failed: Option<String>,
 }
 
-impl Outcome {
-    fn human(&self, sources: &Sources, around: &Surroundings, renderer: &Renderer) -> String {
+impl CheckReport {
+    fn human(&self, sources: &ConfigSources, around: &HostFacts, renderer: &Renderer) -> String {
         let mut text = String::new();
         if let Some((done, assumptions)) = &self.applied {
             if done.is_empty() {
@@ -100,9 +100,9 @@ impl Outcome {
         }
         if let Some(configuration) = &self.reading.configuration {
             text.push_str(&summary::human(configuration, around.nodeinfo.as_ref().unwrap_or(&around.uname)));
-            let lit = cables::lit(configuration, &around.interfaces);
-            text.push_str(&cables::human(&cables::look(configuration), &lit));
-            text.push_str(&level::for_people(configuration, &around.idle_links(&configuration.media)));
+            let lit = cables::wake_on_lan_interfaces(configuration, &around.interfaces);
+            text.push_str(&cables::human(&cables::inspect_serial_ports(configuration), &lit));
+            text.push_str(&level::render_text(configuration, &around.unusable_links(&configuration.links)));
         } else if self.applied.is_none() {
             text.push_str(&preview(&sources.plain(), &fix(sources, around)));
         }
@@ -123,14 +123,14 @@ impl Outcome {
         format!("{verdict}: {errors}, {warnings}, {}.\n", number(Severity::Note, "note"))
     }
 
-    fn json(&self, around: &Surroundings) -> String {
+    fn json(&self, around: &HostFacts) -> String {
         let mut text = String::new();
         for diagnostic in &self.reading.diagnostics {
             text.push_str(&json!(diagnostic).to_string());
             text.push('\n');
         }
         let (done, assumptions) = self.applied.clone().unwrap_or_default();
-        let level = |c| level::for_programs(c, &around.idle_links(&c.media));
+        let level = |c| level::render_json(c, &around.unusable_links(&c.links));
         let level = self.reading.configuration.as_ref().and_then(level);
         let summary = json!({"summary": {
             "errors": self.reading.count(Severity::Error),
@@ -141,8 +141,8 @@ impl Outcome {
             "fix_failed": self.failed,
             "configuration": self.reading.configuration.as_ref().map(systole_config::Configuration::without_secrets),
             "level": level,
-            "cables": self.reading.configuration.as_ref().map(cables::look),
-            "wake_on_lan": self.reading.configuration.as_ref().map(|c| cables::lit(c, &around.interfaces)),
+            "cables": self.reading.configuration.as_ref().map(cables::inspect_serial_ports),
+            "wake_on_lan": self.reading.configuration.as_ref().map(|c| cables::wake_on_lan_interfaces(c, &around.interfaces)),
         }});
         text.push_str(&format!("{summary}\n"));
         text
@@ -150,7 +150,7 @@ impl Outcome {
 }
 
 /// Describes what `--fix` would change. Empty if it would change nothing.
-fn preview(sources: &Sources, fixed: &Fixed) -> String {
+fn preview(sources: &ConfigSources, fixed: &FixResult) -> String {
     if fixed.files.is_empty() && fixed.chmod.is_empty() {
         return String::new();
     }

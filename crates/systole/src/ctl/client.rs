@@ -3,10 +3,13 @@
 
 mod queries;
 
-pub use queries::{Compare, Explain, History, Look, Probes, Query, ReadKeys, TestNotices, WithLevel};
+pub use queries::{
+    Compare, ControlQuery, ExplainQuery, History, Probes, ReadKeys, StatusQuery, StatusWithLevelQuery,
+    TestNotifications,
+};
 
 use crate::paths::Paths;
-use crate::protocol::{NOT_UNDERSTOOD, Question, Told, Wanted, Witnessing};
+use crate::protocol::{ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestKind, WitnessedPairStatus};
 use crate::text::clean;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
@@ -14,7 +17,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask};
+use systole_core::{ClusterRequest, ClusterResponse};
 
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const ANSWER_MAX: u64 = 64 << 20;
@@ -28,11 +31,11 @@ pub enum ClientError {
     #[error("{} may only be used by root and the members of group haclient: run this with sudo", .socket.display())]
     Forbidden { socket: PathBuf },
     #[error("systoled is running but does not answer within {} s; it may be suspended, or the machine overloaded", .after.as_secs())]
-    Late { after: Duration },
+    Timeout { after: Duration },
     #[error("the daemon closed the connection before it answered; check its log")]
     Closed,
     #[error("invalid response from the daemon ({0}); check that systole and systoled have the same version")]
-    Strange(String),
+    InvalidResponse(String),
     #[error("the connection to the daemon failed: {0}")]
     Io(io::Error),
     #[error("refused: {0}")]
@@ -43,40 +46,40 @@ pub enum ClientError {
     #[error("the running daemon is an earlier version that does not support this request; run: systole restart")]
     Outdated,
     #[error("this machine is a witness; run this command on a cluster node")]
-    Witness(Vec<Witnessing>),
+    Witness(Vec<WitnessedPairStatus>),
 }
 
 /// A client of the local daemon.
 #[derive(Debug, Clone, Copy)]
-pub struct Client<'a> {
+pub struct ControlClient<'a> {
     paths: &'a Paths,
     within: Option<Duration>,
 }
 
-impl<'a> Client<'a> {
+impl<'a> ControlClient<'a> {
     /// Creates a client for the control socket in these directories.
     pub fn of(paths: &'a Paths) -> Self {
-        Client { paths, within: None }
+        ControlClient { paths, within: None }
     }
 
     /// Overrides the default timeout of the query.
     pub fn within(self, within: Duration) -> Self {
-        Client { within: Some(within), ..self }
+        ControlClient { within: Some(within), ..self }
     }
 
     /// Sends the query and waits for the response.
     ///
     /// # Errors
     /// Fails if the daemon does not respond or refuses the request.
-    pub fn ask<Q: Query>(self, query: Q) -> Result<Q::Answer, ClientError> {
-        let question = Question { level: query.with_level(), wanted: query.wanted() };
-        let of_status = matches!(question.wanted, Wanted::Ask(Ask::Status) | Wanted::Explain(_));
-        let mut told = told(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
+    pub fn request<Q: ControlQuery>(self, query: Q) -> Result<Q::Answer, ClientError> {
+        let question = ControlRequest { level: query.with_level(), wanted: query.wanted() };
+        let of_status = matches!(question.wanted, RequestKind::Ask(ClusterRequest::Status) | RequestKind::Explain(_));
+        let mut told = exchange(self.paths, &question, self.within.unwrap_or(Q::WITHIN))?;
         if let Some(pairs) = told.witnessing.take() {
             return Err(ClientError::Witness(pairs));
         }
-        let Answer::Refused { why } = &told.reply.answer else {
-            return Q::read(told).ok_or_else(|| ClientError::Strange("it does not match the request".into()));
+        let ClusterResponse::Refused { why } = &told.reply.answer else {
+            return Q::read(told).ok_or_else(|| ClientError::InvalidResponse("it does not match the request".into()));
         };
         Err(match clean(why, 4096) {
             why if why.starts_with(NOT_UNDERSTOOD) => ClientError::Outdated,
@@ -90,13 +93,13 @@ impl<'a> Client<'a> {
     /// # Errors
     /// Fails if no daemon is listening, or this user may not connect.
     pub fn reach(self) -> Result<(), ClientError> {
-        connected(self.paths, Look::WITHIN).map(drop)
+        connected(self.paths, StatusQuery::WITHIN).map(drop)
     }
 }
 
 /// Sends one request line and reads the response.
-fn told(paths: &Paths, question: &Question, within: Duration) -> Result<Told, ClientError> {
-    let mut line = serde_json::to_vec(question).map_err(|error| ClientError::Strange(error.to_string()))?;
+fn exchange(paths: &Paths, question: &ControlRequest, within: Duration) -> Result<ControlResponse, ClientError> {
+    let mut line = serde_json::to_vec(question).map_err(|error| ClientError::InvalidResponse(error.to_string()))?;
     let begun = Instant::now();
     let mut stream = connected(paths, within)?;
     line.push(b'\n');
@@ -104,7 +107,7 @@ fn told(paths: &Paths, question: &Question, within: Duration) -> Result<Told, Cl
     let sent = stream.write_all(&line);
     match read_line(&stream, begun, within) {
         Err(ClientError::Closed) => sent.map_err(ClientError::Io).and(Err(ClientError::Closed)),
-        Ok(line) => serde_json::from_slice(&line).map_err(|error| ClientError::Strange(error.to_string())),
+        Ok(line) => serde_json::from_slice(&line).map_err(|error| ClientError::InvalidResponse(error.to_string())),
         Err(error) => Err(error),
     }
 }
@@ -112,11 +115,11 @@ fn told(paths: &Paths, question: &Question, within: Duration) -> Result<Told, Cl
 fn connected(paths: &Paths, within: Duration) -> Result<UnixStream, ClientError> {
     let socket = paths.control();
     connect(&socket, within).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => ClientError::Late { after: within },
+        io::ErrorKind::WouldBlock => ClientError::Timeout { after: within },
         io::ErrorKind::PermissionDenied => ClientError::Forbidden { socket },
         _ => {
             // An unconfigured node exits quietly at boot, so explain that here.
-            let error = paths.nothing_written().map_or(error, |why| io::Error::new(io::ErrorKind::NotFound, why));
+            let error = paths.missing_configuration().map_or(error, |why| io::Error::new(io::ErrorKind::NotFound, why));
             ClientError::NoDaemon { socket, error }
         }
     })
@@ -138,13 +141,13 @@ fn read_line(stream: &UnixStream, begun: Instant, within: Duration) -> Result<Ve
     loop {
         let left = within.saturating_sub(begun.elapsed());
         if left.is_zero() {
-            return Err(ClientError::Late { after: within });
+            return Err(ClientError::Timeout { after: within });
         }
         stream.set_read_timeout(Some(left)).map_err(ClientError::Io)?;
         match reader.read_until(b'\n', &mut line) {
             Ok(_) if line.last() == Some(&b'\n') => return Ok(line),
             Ok(_) if reader.limit() == 0 => {
-                return Err(ClientError::Strange(format!("it is longer than {ANSWER_MAX} bytes")));
+                return Err(ClientError::InvalidResponse(format!("it is longer than {ANSWER_MAX} bytes")));
             }
             Ok(_) => return Err(ClientError::Closed),
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
@@ -161,23 +164,23 @@ mod tests {
 
     #[test]
     fn requests_are_spelled_as_released_daemons_read_them() {
-        fn spelled(query: impl Query, line: &str) {
-            let question = Question { level: query.with_level(), wanted: query.wanted() };
+        fn spelled(query: impl ControlQuery, line: &str) {
+            let question = ControlRequest { level: query.with_level(), wanted: query.wanted() };
             assert_eq!(serde_json::to_string(&question).unwrap(), line);
-            assert_eq!(crate::protocol::understand(line.as_bytes()), Ok(question));
+            assert_eq!(crate::protocol::parse_request(line.as_bytes()), Ok(question));
         }
-        spelled(Look, r#"{"ask":"status"}"#);
-        spelled(Ask::Restart { within_ms: Some(5) }, r#"{"ask":{"restart":{"within_ms":5}}}"#);
-        spelled(Explain { level: false }, r#"{"explain":true}"#);
-        spelled(Explain { level: true }, r#"{"explain":true,"level":true}"#);
+        spelled(StatusQuery, r#"{"ask":"status"}"#);
+        spelled(ClusterRequest::Restart { within_ms: Some(5) }, r#"{"ask":{"restart":{"within_ms":5}}}"#);
+        spelled(ExplainQuery { level: false }, r#"{"explain":true}"#);
+        spelled(ExplainQuery { level: true }, r#"{"explain":true,"level":true}"#);
         spelled(Compare, r#"{"compare":true}"#);
         spelled(History, r#"{"want":"history"}"#);
-        spelled(TestNotices, r#"{"want":"notices"}"#);
+        spelled(TestNotifications, r#"{"want":"notices"}"#);
         spelled(ReadKeys, r#"{"want":"keys"}"#);
     }
 
     #[test]
-    fn a_stopped_daemon_whose_queue_is_full_keeps_nobody_waiting() {
+    fn request_times_out_when_the_backlog_is_full() {
         let room = tempfile::tempdir().unwrap();
         let paths = Paths { config_dir: None, state_dir: "/nonexistent".into(), run_dir: room.path().into() };
         let socket = socket_with(AddressFamily::UNIX, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
@@ -185,8 +188,8 @@ mod tests {
         rustix::net::listen(&socket, 0).unwrap();
         // The first connection enters the backlog and is never accepted. The others find the backlog full.
         for _ in 0..3 {
-            let got = Client::of(&paths).within(Duration::from_millis(50)).ask(Look);
-            assert!(matches!(got, Err(ClientError::Late { .. })), "{got:?}");
+            let got = ControlClient::of(&paths).within(Duration::from_millis(50)).request(StatusQuery);
+            assert!(matches!(got, Err(ClientError::Timeout { .. })), "{got:?}");
         }
     }
 }

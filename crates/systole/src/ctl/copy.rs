@@ -3,12 +3,12 @@
 mod rebuild;
 mod remove;
 
-use super::client::{Client, ClientError, Look};
+use super::client::{ClientError, ControlClient, StatusQuery};
 use super::{output, witness};
 use crate::exit;
-use crate::hands::agent::process::Turn;
+use crate::hands::agent::process::ProcessLock;
 use crate::hands::agent::trusted;
-use crate::hands::copy::verbs::Verbs;
+use crate::hands::copy::verbs::ReplicaScript;
 use crate::machine::{scripts, surroundings};
 use crate::paths::Paths;
 use crate::text::clean;
@@ -16,8 +16,8 @@ use clap::{Args, Subcommand};
 use sha2::{Digest, Sha256};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, Group, Severity};
-use systole_core::{Ask, NodeName};
+use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
+use systole_core::{ClusterRequest, NodeName};
 
 /// DRBD's handler exit statuses for "peer is outdated" and "peer was fenced". Status 5, "peer is unreachable", is never
 /// returned, because it would let both sides of a partition write.
@@ -29,13 +29,13 @@ const CHECK_WITHIN: Duration = Duration::from_secs(10);
 
 /// Arguments of `systole replica`.
 #[derive(Debug, Args)]
-pub struct CopyArgs {
+pub struct ReplicaArgs {
     #[command(subcommand)]
-    command: Command,
+    command: ReplicaCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum ReplicaCommand {
     /// Set up the witness and replication on this node. Run it first on the group's home node, which has the data, then
     /// on the peer
     Setup {
@@ -102,42 +102,47 @@ enum ReplicaError {
 }
 
 /// One replica of haresources.
-struct Replica<'a> {
-    group: &'a Group,
-    script: Verbs,
+struct ConfiguredReplica<'a> {
+    group: &'a ResourceGroup,
+    script: ReplicaScript,
 }
 
 /// Runs `systole replica`.
-pub fn run(CopyArgs { command }: &CopyArgs, paths: &Paths) -> ExitCode {
+pub fn run(ReplicaArgs { command }: &ReplicaArgs, paths: &Paths) -> ExitCode {
     execute(command, paths).map_or_else(|error| output::fail(exit::REFUSED, error.to_string()), |()| ExitCode::SUCCESS)
 }
 
-fn execute(command: &Command, paths: &Paths) -> Result<(), ReplicaError> {
+fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> {
     if !rustix::process::geteuid().is_root() {
         return Err(ReplicaError::NotRoot);
     }
     let (sources, around) = surroundings::gather(paths);
     let reading = systole_config::read(&sources, &around);
     let (configuration, keys) = reading.configuration.zip(reading.authkeys).ok_or(ReplicaError::Files)?;
-    let (Command::Setup { copy } | Command::Rebuild { copy } | Command::Remove { copy, .. }) = command;
+    let (ReplicaCommand::Setup { copy } | ReplicaCommand::Rebuild { copy } | ReplicaCommand::Remove { copy, .. }) =
+        command;
     let replicas = select(&configuration, copy.as_deref())?;
     let secret = secret(&keys);
     match command {
-        Command::Setup { .. } => setup(&replicas, &configuration, &secret, paths),
-        Command::Rebuild { .. } => rebuild::run(only(&replicas, "rebuild")?, &secret, paths),
-        Command::Remove { primary, .. } => {
+        ReplicaCommand::Setup { .. } => setup(&replicas, &configuration, &secret, paths),
+        ReplicaCommand::Rebuild { .. } => rebuild::run(only(&replicas, "rebuild")?, &secret, paths),
+        ReplicaCommand::Remove { primary, .. } => {
             remove::run(only(&replicas, "remove")?, &configuration.core, primary.as_deref(), &secret, paths)
         }
     }
 }
 
-fn all(configuration: &Configuration) -> impl Iterator<Item = Replica<'_>> {
-    let of_group = |group| Verbs::of(group, configuration).map(move |script| Replica { group, script });
+fn all(configuration: &Configuration) -> impl Iterator<Item = ConfiguredReplica<'_>> {
+    let of_group =
+        |group| ReplicaScript::of(group, configuration).map(move |script| ConfiguredReplica { group, script });
     configuration.groups.iter().flat_map(of_group)
 }
 
-fn select<'a>(configuration: &'a Configuration, word: Option<&str>) -> Result<Vec<Replica<'a>>, ReplicaError> {
-    let meant = |replica: &Replica| word.is_none_or(|word| replica.script.word.eq_ignore_ascii_case(word));
+fn select<'a>(
+    configuration: &'a Configuration,
+    word: Option<&str>,
+) -> Result<Vec<ConfiguredReplica<'a>>, ReplicaError> {
+    let meant = |replica: &ConfiguredReplica| word.is_none_or(|word| replica.script.word.eq_ignore_ascii_case(word));
     let replicas: Vec<_> = all(configuration).filter(meant).collect();
     if replicas.is_empty() {
         return Err(ReplicaError::NoReplica(word.map(|word| format!(" `{}`", clean(word, 200))).unwrap_or_default()));
@@ -147,7 +152,10 @@ fn select<'a>(configuration: &'a Configuration, word: Option<&str>) -> Result<Ve
 
 /// Returns the single selected replica, if its script supports protocol 2. Other scripts might report success for an
 /// unknown verb.
-fn only<'a>(replicas: &'a [Replica<'a>], verb: &'static str) -> Result<&'a Replica<'a>, ReplicaError> {
+fn only<'a>(
+    replicas: &'a [ConfiguredReplica<'a>],
+    verb: &'static str,
+) -> Result<&'a ConfiguredReplica<'a>, ReplicaError> {
     match replicas {
         [one] if scripts::has_protocol_2(&one.script.path) => Ok(one),
         [one] => Err(ReplicaError::Unsupported { word: one.script.word.clone(), verb }),
@@ -158,7 +166,7 @@ fn only<'a>(replicas: &'a [Replica<'a>], verb: &'static str) -> Result<&'a Repli
     }
 }
 
-impl Replica<'_> {
+impl ConfiguredReplica<'_> {
     /// Runs a verb on this terminal, without a timeout.
     fn run(&self, verb: &'static str, variables: &[(&str, &str)]) -> Result<(), ReplicaError> {
         let call = self.script.call(verb, None, Duration::ZERO);
@@ -179,7 +187,7 @@ impl Replica<'_> {
     /// Runs the script's `check` verb and returns its output as paragraphs of lines.
     fn check(&self) -> Vec<Vec<String>> {
         let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
-        let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&Turn::default()));
+        let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&ProcessLock::default()));
         // The verb is optional, and some scripts exit with 1 when they find a problem.
         let ended = ended.ok().filter(|ended| matches!(ended.status.code(), Some(0 | 1)));
         let said = ended.map(|ended| ended.output.text()).unwrap_or_default();
@@ -190,7 +198,12 @@ impl Replica<'_> {
     }
 }
 
-fn setup(replicas: &[Replica], configuration: &Configuration, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {
+fn setup(
+    replicas: &[ConfiguredReplica],
+    configuration: &Configuration,
+    secret: &str,
+    paths: &Paths,
+) -> Result<(), ReplicaError> {
     // Set up the witness first, so that a broken one is noticed before any data is touched.
     if configuration.witness.is_some() {
         println!("{}", witness::set_up(paths).map_err(ReplicaError::Witness)?);
@@ -220,15 +233,16 @@ pub fn outdate_peer(paths: &Paths) -> ExitCode {
              drbd.conf",
         );
     };
-    let client = Client::of(paths).within(HANDLER_WITHIN);
-    let ask = |script: &str| client.ask(Ask::Outdate { group: format!("{script}::{resource}") });
+    let client = ControlClient::of(paths).within(HANDLER_WITHIN);
+    let ask = |script: &str| client.request(ClusterRequest::Outdate { group: format!("{script}::{resource}") });
     if let Err(error) = ask("drbd").or_else(|error| ask("drbddisk").map_err(|_| error)) {
         return output::fail(
             exit::REFUSED,
             format!("{} may not continue without its replica: {error}", clean(&resource, 100)),
         );
     }
-    let copies = client.ask(Look).into_iter().flat_map(|seen| seen.status.groups).filter_map(|group| group.copy);
+    let copies =
+        client.request(StatusQuery).into_iter().flat_map(|seen| seen.status.groups).filter_map(|group| group.replica);
     ExitCode::from(if copies.map(|copy| copy.agreed).reduce(|one, other| one && other) == Some(true) {
         OUTDATED
     } else {

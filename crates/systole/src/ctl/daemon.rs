@@ -1,14 +1,14 @@
 //! `systoled`: parses the options, loads the configuration, and runs as a node or as a witness.
 
 use crate::ctl::check;
-use crate::files::{self, Files, Looked};
+use crate::files::{self, LoadOutcome, LoadedConfig};
 use crate::paths::Paths;
 use crate::{heart, witness};
 use clap::{Args, CommandFactory, Parser, ValueEnum};
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 use systole_config::{LogTarget, Severity};
-use systole_sys::notify::{Notice, Notifier};
+use systole_sys::notify::{SystemdMessage, SystemdNotifier};
 use systole_sys::watchdog;
 
 /// Heartbeat's exit status for a configuration it cannot start with.
@@ -32,14 +32,14 @@ struct Systoled {
 pub struct DaemonArgs {
     /// Where to log, in addition to the destinations in ha.cf
     #[arg(long, value_enum, default_value = "human")]
-    log: Log,
+    log: LogChoice,
     /// Record all inputs and decisions for `systole replay` [default DIR: recordings in the state directory]
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
     record: Option<Option<PathBuf>>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Log {
+enum LogChoice {
     /// Plain text on the terminal
     Human,
     /// JSON lines on standard output
@@ -61,17 +61,17 @@ pub fn main() -> ExitCode {
 
 /// Called as `systole daemon`.
 pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
-    if witness::duties::are_of_this_machine(paths) {
+    if witness::duties::is_witness_host(paths) {
         return witness::run(paths);
     }
-    if let Some(code) = passed_over(paths) {
+    if let Some(code) = skip_unconfigured_boot(paths) {
         return code;
     }
-    let Looked { found, files } = files::look(paths);
+    let LoadOutcome { found, files } = files::load(paths);
     for diagnostic in found.iter().filter(|d| d.severity >= Severity::Warning) {
         eprintln!("{}", check::render(diagnostic));
     }
-    let Files { configuration, keys, sources, instead } = match files {
+    let LoadedConfig { configuration, keys, sources, instead } = match files {
         Ok(files) => files,
         Err(why) => {
             eprintln!("systoled: not started: {why}");
@@ -84,32 +84,40 @@ pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
         eprintln!("{level}systoled: {instead}");
     }
     // Load the module before the process becomes real-time and may no longer fork.
-    if configuration.watchdog.as_deref().and_then(watchdog::look) == Some(watchdog::Flaw::Missing) {
+    if configuration.watchdog.as_deref().and_then(watchdog::inspect) == Some(watchdog::WatchdogProblem::Missing) {
         watchdog::load();
     }
     let log = match arguments.log {
-        Log::Human => LogTarget::Human,
-        Log::Json => LogTarget::Json,
-        Log::Syslog => LogTarget::Syslog,
+        LogChoice::Human => LogTarget::Human,
+        LogChoice::Json => LogTarget::Json,
+        LogChoice::Syslog => LogTarget::Syslog,
     };
     let record = arguments.record.clone().map(|dir| dir.unwrap_or_else(|| paths.state_dir.join("recordings")));
-    heart::run(heart::Start { configuration, keys, paths: paths.clone(), log, record, accepted: sources, instead })
+    heart::run(heart::HeartOptions {
+        configuration,
+        keys,
+        paths: paths.clone(),
+        log,
+        record,
+        accepted: sources,
+        instead,
+    })
 }
 
 /// Exits quietly if the node boots without any configuration, because the package enables the unit before one exists. A
 /// manual start, or an explicit `--config-dir`, reports the missing files as usual.
-fn passed_over(paths: &Paths) -> Option<ExitCode> {
+fn skip_unconfigured_boot(paths: &Paths) -> Option<ExitCode> {
     if paths.config_dir.is_some() {
         return None;
     }
-    let why = paths.nothing_written()?;
-    let manager = Notifier::from_environment().ok().flatten()?;
+    let why = paths.missing_configuration()?;
+    let manager = SystemdNotifier::from_environment().ok().flatten()?;
     let state = Command::new("systemctl").arg("is-system-running").output().ok()?.stdout;
     if !["initializing", "starting"].contains(&String::from_utf8_lossy(&state).trim()) {
         return None;
     }
     eprintln!("systoled: not started: {why}");
     // To systemd, a service that ends before it is ready has failed.
-    manager.say(&[Notice::Status(&why), Notice::Ready]).ok()?;
+    manager.send(&[SystemdMessage::Status(&why), SystemdMessage::Ready]).ok()?;
     Some(ExitCode::from(NO_FILES))
 }

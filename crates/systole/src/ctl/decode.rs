@@ -6,7 +6,9 @@ use serde::Serialize;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use systole_wire::{FRAME_MAX, Frame, Keys, Reject, TextStream, Value, decode_datagram, decode_net, sealed};
+use systole_wire::{
+    DecodeError, FRAME_MAX, FieldValue, Frame, KeyRing, TextStream, decode_datagram, decode_net, sealed,
+};
 
 /// Every frame was accepted.
 pub const ALL_ACCEPTED: u8 = 0;
@@ -45,10 +47,10 @@ pub enum FormChoice {
 
 /// One line of output.
 #[derive(Serialize)]
-struct Line<'a> {
+struct DecodedFrame<'a> {
     file: &'a str,
     verdict: &'static str,
-    /// The value of [`Reject::reason`], or empty for an accepted frame.
+    /// The value of [`DecodeError::reason`], or empty for an accepted frame.
     reason: &'static str,
     fields: Vec<(&'a str, serde_json::Value)>,
 }
@@ -68,8 +70,8 @@ pub fn main(arguments: &DecodeArgs) -> ExitCode {
 
 /// Decodes the files in order and writes one line per frame. Without keys only crc digests can be checked; a frame
 /// with another digest is rejected with the reason `no-key`. Returns the exit status.
-pub fn run(files: &[PathBuf], form: FormChoice, keys: Option<&Keys>, out: &mut dyn Write) -> u8 {
-    let crc_only = Keys::crc_only();
+pub fn run(files: &[PathBuf], form: FormChoice, keys: Option<&KeyRing>, out: &mut dyn Write) -> u8 {
+    let crc_only = KeyRing::crc_only();
     let keys = keys.unwrap_or(&crc_only);
     let mut status = ALL_ACCEPTED;
     for file in files {
@@ -110,7 +112,13 @@ fn read(file: &Path) -> std::io::Result<Vec<u8>> {
 }
 
 /// Writes the lines of one file; false when a frame was rejected.
-fn decode_file(file: &str, bytes: &[u8], form: FormChoice, keys: &Keys, out: &mut dyn Write) -> std::io::Result<bool> {
+fn decode_file(
+    file: &str,
+    bytes: &[u8],
+    form: FormChoice,
+    keys: &KeyRing,
+    out: &mut dyn Write,
+) -> std::io::Result<bool> {
     let net = match form {
         FormChoice::Net => true,
         FormChoice::Text => false,
@@ -119,17 +127,17 @@ fn decode_file(file: &str, bytes: &[u8], form: FormChoice, keys: &Keys, out: &mu
         }
     };
     let mut accepted = true;
-    let mut put = |result: Result<&Frame, Reject>| {
+    let mut put = |result: Result<&Frame, DecodeError>| {
         accepted &= result.is_ok();
         write_line(file, result, out)
     };
     if bytes.is_empty() {
-        put(Err(Reject::Empty))?;
+        put(Err(DecodeError::Empty))?;
     } else if net {
         let frame = if sealed::is_sealed(bytes) { decode_datagram(bytes, keys) } else { decode_net(bytes, keys) };
         put(frame.as_ref().map(|f| f.get()).map_err(|reject| *reject))?;
     } else if !holds_start(bytes) {
-        put(Err(Reject::NoStart))?;
+        put(Err(DecodeError::NoStart))?;
     } else {
         decode_stream(bytes, keys, &mut put)?;
     }
@@ -143,8 +151,8 @@ fn holds_start(bytes: &[u8]) -> bool {
 
 fn decode_stream(
     bytes: &[u8],
-    keys: &Keys,
-    put: &mut dyn FnMut(Result<&Frame, Reject>) -> std::io::Result<()>,
+    keys: &KeyRing,
+    put: &mut dyn FnMut(Result<&Frame, DecodeError>) -> std::io::Result<()>,
 ) -> std::io::Result<()> {
     let mut stream = TextStream::new();
     // Feed the data in chunks, because the stream buffers at most two frames.
@@ -157,10 +165,10 @@ fn decode_stream(
     stream.finish().map_or(Ok(()), |reject| put(Err(reject)))
 }
 
-fn write_line(file: &str, result: Result<&Frame, Reject>, out: &mut dyn Write) -> std::io::Result<()> {
+fn write_line(file: &str, result: Result<&Frame, DecodeError>, out: &mut dyn Write) -> std::io::Result<()> {
     let line = match result {
-        Ok(frame) => Line { file, verdict: "accept", reason: "", fields: fields(frame) },
-        Err(reject) => Line { file, verdict: "reject", reason: reject.reason(), fields: Vec::new() },
+        Ok(frame) => DecodedFrame { file, verdict: "accept", reason: "", fields: fields(frame) },
+        Err(reject) => DecodedFrame { file, verdict: "reject", reason: reject.reason(), fields: Vec::new() },
     };
     serde_json::to_writer(&mut *out, &line)?;
     out.write_all(b"\n")
@@ -168,9 +176,9 @@ fn write_line(file: &str, result: Result<&Frame, Reject>, out: &mut dyn Write) -
 
 /// The fields in wire order: text as a string, binary as `{"b64": ...}`, text that is no UTF-8 as `{"text_b64": ...}`.
 fn fields(frame: &Frame) -> Vec<(&str, serde_json::Value)> {
-    let value = |value: Value<'_>| match value {
-        Value::Binary(bytes) => serde_json::json!({ "b64": STANDARD.encode(bytes) }),
-        Value::Text(text) => match std::str::from_utf8(text) {
+    let value = |value: FieldValue<'_>| match value {
+        FieldValue::Binary(bytes) => serde_json::json!({ "b64": STANDARD.encode(bytes) }),
+        FieldValue::Text(text) => match std::str::from_utf8(text) {
             Ok(text) => serde_json::Value::from(text),
             Err(_) => serde_json::json!({ "text_b64": STANDARD.encode(text) }),
         },

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use std::process::ExitCode;
-use systole_lab::{DemoOptions, Interrupted, Stop};
+use systole_lab::{DemoOptions, Interrupted, StopSignal};
 
 /// The conventional exit status after Ctrl-C.
 const INTERRUPTED: u8 = 130;
@@ -32,7 +32,7 @@ pub fn run(arguments: &DemoArgs) -> ExitCode {
 }
 
 fn demonstrate(arguments: &DemoArgs) -> anyhow::Result<bool> {
-    let stop = Stop::on_signals()?;
+    let stop = StopSignal::on_signals()?;
     let program = std::env::current_exe()?;
     systole_lab::demo(&DemoOptions { keep: arguments.keep, program }, &stop)
 }

@@ -1,11 +1,11 @@
 //! `systole diff`: compares the configurations that the daemons of all nodes are running with.
 
-use super::client::{Client, ClientError, Compare};
+use super::client::{ClientError, Compare, ControlClient};
 use super::output;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::Compared;
-use crate::protocol::OfNode;
+use crate::protocol::ConfigComparison;
+use crate::protocol::NodeConfigLines;
 use crate::text::clean;
 use clap::Args;
 use std::fmt::Write as _;
@@ -21,36 +21,36 @@ pub struct DiffArgs {
 
 /// `systole diff`
 pub fn run(arguments: &DiffArgs, paths: &Paths) -> ExitCode {
-    let compared = match Client::of(paths).ask(Compare) {
+    let compared = match ControlClient::of(paths).request(Compare) {
         Ok(compared) => compared,
         Err(error @ ClientError::NoDaemon { .. }) => return output::fail(exit::NO_DAEMON, error),
         Err(error) => return output::fail(exit::UNKNOWN, error),
     };
     let nodes = differences(&compared);
     let text = if arguments.json { json(&compared, &nodes) } else { page(&compared, &nodes) };
-    output::tell(&text, code(&nodes))
+    output::print(&text, code(&nodes))
 }
 
 /// The differences between one peer and this node.
 #[derive(Debug, PartialEq, Eq)]
-struct Node<'a> {
+struct NodeDiff<'a> {
     name: &'a str,
     /// The lines found only here and only on the peer, or the reason why the comparison failed.
     lines: Result<(Vec<&'a str>, Vec<&'a str>), &'a str>,
 }
 
-fn differences(compared: &Compared) -> Vec<Node<'_>> {
+fn differences(compared: &ConfigComparison) -> Vec<NodeDiff<'_>> {
     let own = match compared.nodes.get(&compared.me) {
-        Some(OfNode::Lines(lines)) => lines.as_slice(),
+        Some(NodeConfigLines::Lines(lines)) => lines.as_slice(),
         _ => &[],
     };
     let others = compared.nodes.iter().filter(|(node, _)| **node != compared.me);
     others
-        .map(|(name, told)| Node {
+        .map(|(name, told)| NodeDiff {
             name: name.as_str(),
             lines: match told {
-                OfNode::Lines(lines) => Ok((only(own, lines), only(lines, own))),
-                OfNode::Unknown { why } => Err(why.as_str()),
+                NodeConfigLines::Lines(lines) => Ok((only(own, lines), only(lines, own))),
+                NodeConfigLines::Unknown { why } => Err(why.as_str()),
             },
         })
         .collect()
@@ -61,8 +61,8 @@ fn only<'a>(these: &'a [String], those: &[String]) -> Vec<&'a str> {
     these.iter().filter(|line| !those.contains(line)).map(String::as_str).collect()
 }
 
-fn code(nodes: &[Node<'_>]) -> u8 {
-    let of = |node: &Node<'_>| match &node.lines {
+fn code(nodes: &[NodeDiff<'_>]) -> u8 {
+    let of = |node: &NodeDiff<'_>| match &node.lines {
         Ok((ours, theirs)) if ours.is_empty() && theirs.is_empty() => 0,
         Ok(_) => exit::DIFFERENT,
         Err(_) => exit::UNKNOWN,
@@ -70,9 +70,9 @@ fn code(nodes: &[Node<'_>]) -> u8 {
     nodes.iter().map(of).max().unwrap_or(0)
 }
 
-fn page(compared: &Compared, nodes: &[Node<'_>]) -> String {
+fn page(compared: &ConfigComparison, nodes: &[NodeDiff<'_>]) -> String {
     let (me, mut text) = (&compared.me, String::new());
-    for Node { name, lines } in nodes {
+    for NodeDiff { name, lines } in nodes {
         let _ = match lines {
             Err(why) => writeln!(text, "{name}: cannot compare: {}", clean(why, 1000)),
             Ok((ours, theirs)) if ours.is_empty() && theirs.is_empty() => {
@@ -91,8 +91,8 @@ fn page(compared: &Compared, nodes: &[Node<'_>]) -> String {
     text
 }
 
-fn json(compared: &Compared, nodes: &[Node<'_>]) -> String {
-    let node = |node: &Node<'_>| match &node.lines {
+fn json(compared: &ConfigComparison, nodes: &[NodeDiff<'_>]) -> String {
+    let node = |node: &NodeDiff<'_>| match &node.lines {
         Ok((ours, theirs)) => serde_json::json!({ "node": node.name, "only_here": ours, "only_there": theirs }),
         Err(why) => serde_json::json!({ "node": node.name, "unknown": why }),
     };
@@ -107,16 +107,16 @@ mod tests {
     use std::collections::BTreeMap;
     use systole_core::NodeName;
 
-    fn compared(beta: OfNode) -> Compared {
+    fn compared(beta: NodeConfigLines) -> ConfigComparison {
         let name = |name: &str| NodeName::new(name).unwrap();
         let own = ["ha.cf: deadtime 10", "haresources: 1: alpha a"].map(str::to_owned).to_vec();
-        let nodes = BTreeMap::from([(name("alpha"), OfNode::Lines(own)), (name("beta"), beta)]);
-        Compared { me: name("alpha"), nodes }
+        let nodes = BTreeMap::from([(name("alpha"), NodeConfigLines::Lines(own)), (name("beta"), beta)]);
+        ConfigComparison { me: name("alpha"), nodes }
     }
 
     #[test]
-    fn only_what_differs_is_shown_and_not_knowing_is_no_agreement() {
-        let lines = |lines: &[&str]| OfNode::Lines(lines.iter().map(|line| (*line).to_owned()).collect());
+    fn only_differences_are_shown_and_unreachable_peer_is_an_error() {
+        let lines = |lines: &[&str]| NodeConfigLines::Lines(lines.iter().map(|line| (*line).to_owned()).collect());
         let same = compared(lines(&["ha.cf: deadtime 10", "haresources: 1: alpha a"]));
         assert_eq!(
             (code(&differences(&same)), page(&same, &differences(&same)).as_str()),
@@ -129,7 +129,7 @@ mod tests {
         assert!(!text.contains("haresources") && !text.contains('\u{1b}'), "{text}");
         let value: serde_json::Value = serde_json::from_str(&json(&other, &found)).unwrap();
         assert_eq!(value["nodes"][0]["only_here"], serde_json::json!(["ha.cf: deadtime 10"]));
-        let silent = compared(OfNode::Unknown { why: "beta does not answer".into() });
+        let silent = compared(NodeConfigLines::Unknown { why: "beta does not answer".into() });
         assert_eq!(code(&differences(&silent)), 2);
         assert!(page(&silent, &differences(&silent)).contains("cannot compare: beta does not answer"));
     }

@@ -13,7 +13,7 @@ const SYSTEMD: &str = "/run/systemd/system";
 
 /// A daemon's command line and working directory.
 #[derive(Debug, Default)]
-struct Told {
+struct DaemonInvocation {
     words: Vec<String>,
     from: PathBuf,
 }
@@ -21,7 +21,7 @@ struct Told {
 /// Returns the directories of the running daemon or, if none is running, those in its unit.
 pub fn of_daemon(paths: Paths) -> Paths {
     if let Some(pid) = running::pid(&paths.run_dir) {
-        return Told::to_process(pid).fill(paths);
+        return DaemonInvocation::to_process(pid).fill(paths);
     }
     if paths.config_dir.is_some() {
         return paths;
@@ -29,31 +29,31 @@ pub fn of_daemon(paths: Paths) -> Paths {
     let next = of_next(paths);
     // A daemon with a custom run directory can only be found through that directory.
     match running::pid(&next.run_dir) {
-        Some(pid) => Told::to_process(pid).fill(Paths { config_dir: None, ..next }),
+        Some(pid) => DaemonInvocation::to_process(pid).fill(Paths { config_dir: None, ..next }),
         None => next,
     }
 }
 
 /// Returns the directories in the unit, which may have been edited since the daemon started.
 pub fn of_next(paths: Paths) -> Paths {
-    Told::by_unit().unwrap_or_default().fill(Paths { config_dir: None, ..paths })
+    DaemonInvocation::by_unit().unwrap_or_default().fill(Paths { config_dir: None, ..paths })
 }
 
-impl Told {
-    fn to_process(pid: u32) -> Told {
+impl DaemonInvocation {
+    fn to_process(pid: u32) -> DaemonInvocation {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let words = line.split(|b| *b == 0).map(|word| String::from_utf8_lossy(word).into_owned()).collect();
-        Told { words, from: format!("/proc/{pid}/cwd").into() }
+        DaemonInvocation { words, from: format!("/proc/{pid}/cwd").into() }
     }
 
     /// Reads the unit's `ExecStart`, including overrides from `systemctl edit`.
-    fn by_unit() -> Option<Told> {
+    fn by_unit() -> Option<DaemonInvocation> {
         if !Path::new(SYSTEMD).exists() {
             return None;
         }
         let shown = Command::new("systemctl").args(["show", UNIT, "--property", "ExecStart"]).output().ok()?;
         let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
-        Some(Told { words: words(&shown)?, from: "/".into() })
+        Some(DaemonInvocation { words: words(&shown)?, from: "/".into() })
     }
 
     /// Fills in the directories that the user did not specify.
@@ -114,7 +114,7 @@ mod tests {
     fn the_words_of_the_unit_name_the_directories_of_the_next_daemon() {
         let told = |line: &str| {
             let shown = format!("ExecStart={{ path=/usr/sbin/systoled ; argv[]={line} ; ignore_errors=no ; pid=0 }}\n");
-            Told { words: words(&shown).unwrap(), from: "/".into() }.fill(paths())
+            DaemonInvocation { words: words(&shown).unwrap(), from: "/".into() }.fill(paths())
         };
         let usual = told("/usr/sbin/systoled --log syslog");
         assert_eq!((usual.config_dir, usual.state_dir), (None, STATE_DIR.into()));
@@ -124,9 +124,9 @@ mod tests {
     }
 
     #[test]
-    fn what_somebody_names_goes_before_what_the_daemon_was_told() {
+    fn explicit_directories_override_those_of_the_daemon() {
         let words = ["systoled", "--config-dir", "srv/ha", "--state-dir", "/srv/state"].map(str::to_owned);
-        let told = Told { words: words.into(), from: "/".into() };
+        let told = DaemonInvocation { words: words.into(), from: "/".into() };
         assert_eq!(told.fill(paths()).config_dir, Some("/srv/ha".into()), "as seen from where it was started");
         let named = Paths { config_dir: Some("/etc/mine".into()), state_dir: "/mine".into(), ..paths() };
         let filled = told.fill(named);

@@ -2,18 +2,18 @@
 
 mod steps;
 
-use super::client::{Client, ClientError, Explain};
+use super::client::{ClientError, ControlClient, ExplainQuery};
 use super::output;
-use super::status::Seen;
+use super::status::StatusReport;
 use crate::exit;
-use crate::hands::drill::Book;
+use crate::hands::drill::DrillJournal;
 use crate::paths::Paths;
-use crate::protocol::{FindingKind, meant};
+use crate::protocol::{FindingKind, resolve_group};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
-use steps::{Drill, Step};
+use steps::{DrillRun, DrillStep};
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, NodeName, NodeState};
 
@@ -48,15 +48,15 @@ pub fn run(arguments: &DrillArgs, paths: &Paths) -> ExitCode {
 struct StatusUnavailable(ClientError);
 
 fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
-    let mut seen = look(paths)?;
+    let mut seen = fetch_status(paths)?;
     if !rustix::process::geteuid().is_root() && !arguments.dry_run {
         bail!("refused: only root may run a drill; run this with sudo");
     }
-    let mut drill = Drill::new(paths);
+    let mut drill = DrillRun::new(paths);
     // First undo the move of an interrupted drill, even if this one is then refused.
     let mut book = None;
     if !arguments.dry_run {
-        let opened = Book::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
+        let opened = DrillJournal::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
         let mut opened = opened.context("refused: another drill is in progress")?;
         if let Some(back) = opened.read() {
             let name = seen
@@ -67,7 +67,7 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
                 .map_or(&*back.group, GroupStatus::label);
             println!("an earlier drill was interrupted: moving {name} back to {}", back.node);
             drill.go_back(&mut opened, &back, name)?;
-            seen = look(paths)?;
+            seen = fetch_status(paths)?;
         }
         book = Some(opened);
     }
@@ -80,10 +80,10 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
         println!("cancelled; nothing was changed");
         return Ok(exit::REFUSED);
     }
-    let heard = drill.notices().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
+    let heard = drill.test_notifications().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
     drill.begin().context("cannot set up signal handling")?;
     steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step))?;
-    let after = look(paths)?;
+    let after = fetch_status(paths)?;
     ensure!(
         owners(&seen) == owners(&after),
         "some groups are not back on their original node; see systole status and systole why"
@@ -92,20 +92,20 @@ fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
     Ok(if heard { 0 } else { exit::REFUSED })
 }
 
-fn look(paths: &Paths) -> Result<Seen, StatusUnavailable> {
-    Client::of(paths).ask(Explain { level: false }).map_err(StatusUnavailable)
+fn fetch_status(paths: &Paths) -> Result<StatusReport, StatusUnavailable> {
+    ControlClient::of(paths).request(ExplainQuery { level: false }).map_err(StatusUnavailable)
 }
 
-fn owners(seen: &Seen) -> Vec<(String, Vec<NodeName>)> {
+fn owners(seen: &StatusReport) -> Vec<(String, Vec<NodeName>)> {
     seen.status.groups.iter().map(|group| (group.key.clone(), group.owners.clone())).collect()
 }
 
 /// Checks that the cluster is ready for a drill, and returns one step for each group.
-fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>> {
+fn plan(seen: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
     // The drill tests notifications itself, so a known delivery failure does not block it.
     let mut tried = seen.clone();
     tried.found.findings.retain(|finding| finding.about.kind != FindingKind::Notifications);
-    let troubles = tried.troubles();
+    let troubles = tried.problems();
     if let Some(trouble) = troubles.iter().find(|trouble| trouble.code > 0) {
         return Err(anyhow!("a drill needs a healthy cluster: {}", trouble.text));
     }
@@ -117,7 +117,7 @@ fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>> {
         _ => bail!("a drill needs exactly two online nodes"),
     };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
-    let key = wanted.map(|word| meant(word, &keys, &seen.called));
+    let key = wanted.map(|word| resolve_group(word, &keys, &seen.group_aliases));
     // A group that follows a leader cannot be moved on request.
     let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
@@ -142,7 +142,7 @@ fn plan(seen: &Seen, wanted: Option<&str>) -> Result<Vec<Step>> {
         let home =
             group.owners.first().with_context(|| format!("{} is not running on any node", group.label()))?.clone();
         let to = if home == status.node { other.clone() } else { status.node.clone() };
-        Ok(Step { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
+        Ok(DrillStep { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
     };
     chosen.iter().map(step).collect()
 }
@@ -151,13 +151,13 @@ fn agreed() -> Result<bool> {
     if !std::io::stdin().is_terminal() {
         bail!("refused: cannot ask for confirmation without a terminal; in a script, use: systole drill --yes");
     }
-    Ok(yes("Each service will be interrupted twice, for the duration of a switchover. Continue?"))
+    Ok(confirm("Each service will be interrupted twice, for the duration of a switchover. Continue?"))
 }
 
 /// Asks the operator whether the notification arrived, because a mail or chat service may accept a message and drop it
 /// later.
 fn was_seen() -> bool {
-    let seen = yes("Did every recipient receive the test notification?");
+    let seen = confirm("Did every recipient receive the test notification?");
     if !seen {
         println!(
             "for mail, check the spam folder and the mail log; for a chat service, specify its format: #@ \
@@ -167,7 +167,7 @@ fn was_seen() -> bool {
     seen
 }
 
-pub(super) fn yes(question: &str) -> bool {
+pub(super) fn confirm(question: &str) -> bool {
     print!("{question} [y/N] ");
     let _ = std::io::stdout().flush();
     let mut answer = String::new();

@@ -1,10 +1,10 @@
 //! `systole fence test`: queries each fence device of a peer and, after confirmation, power-cycles the peer with it.
 
-use super::client::{Client, Look};
+use super::client::{ControlClient, StatusQuery};
 use super::{check, drill, output};
 use crate::exit;
-use crate::files::{self, Looked};
-use crate::hands::fence::switch::{FOREIGN, Power, REST, Switch};
+use crate::files::{self, LoadOutcome};
+use crate::hands::fence::switch::{FOREIGN, FenceDriver, POWER_CYCLE_DELAY, PowerState};
 use crate::paths::Paths;
 use crate::state::fences;
 use crate::time::{ms, span};
@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_config::{Configuration, Severity, find_node};
 use systole_core::NodeName;
-use systole_core::readiness::SwitchTest;
+use systole_core::readiness::FenceTestResult;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -26,11 +26,11 @@ const BOOTS_WITHIN: Duration = Duration::from_secs(600);
 #[derive(Debug, Args)]
 pub struct FenceArgs {
     #[command(subcommand)]
-    command: Command,
+    command: FenceCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum FenceCommand {
     /// Query each fence device of a peer and, after confirmation, really power the peer off and on
     Test {
         /// The node to power off
@@ -44,7 +44,7 @@ enum Command {
     },
 }
 
-struct Trial<'a> {
+struct FenceTestRun<'a> {
     node: NodeName,
     paths: &'a Paths,
     /// The time within which a running node sends a heartbeat.
@@ -54,22 +54,22 @@ struct Trial<'a> {
 
 /// Runs `systole fence`.
 pub fn run(arguments: &FenceArgs, paths: &Paths) -> ExitCode {
-    let Command::Test { node, yes, ask_only } = &arguments.command;
+    let FenceCommand::Test { node, yes, ask_only } = &arguments.command;
     match test(node, (!ask_only).then_some(*yes), paths) {
-        Ok(said) => output::tell(&format!("{said}\n"), 0),
+        Ok(said) => output::print(&format!("{said}\n"), 0),
         Err(why) => output::fail(exit::REFUSED, why),
     }
 }
 
 /// Runs the test. `agreed` is `None` for `--ask-only`, and otherwise the value of `--yes`.
 fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
-    let configuration = of_files(paths)?;
+    let configuration = load_configuration(paths)?;
     let (node, switches) = chosen(&configuration, name)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let beat = 2 * configuration.core.timing.keepalive() + Duration::from_secs(1);
-    let trial = Trial { node: node.clone(), paths, beat, runtime };
-    let asked: Vec<(&Switch, bool)> = switches.iter().filter_map(|one| Some((one, trial.ask(one)?))).collect();
-    let good: Vec<&Switch> = asked.iter().filter(|(_, good)| *good).map(|(switch, _)| *switch).collect();
+    let trial = FenceTestRun { node: node.clone(), paths, beat, runtime };
+    let asked: Vec<(&FenceDriver, bool)> = switches.iter().filter_map(|one| Some((one, trial.query(one)?))).collect();
+    let good: Vec<&FenceDriver> = asked.iter().filter(|(_, good)| *good).map(|(switch, _)| *switch).collect();
     let mut failed = asked.len() - good.len();
     match agreed {
         _ if good.is_empty() => {
@@ -81,7 +81,7 @@ fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
                 "nothing was switched: cannot ask for confirmation without a terminal; in a script, use --yes or --ask-only"
             );
         }
-        Some(false) if !drill::yes(&trial.question()) => bail!("cancelled; nothing was switched"),
+        Some(false) if !drill::confirm(&trial.question()) => bail!("cancelled; nothing was switched"),
         Some(_) => failed += trial.switch_each(&good)?,
     }
     match (failed, agreed) {
@@ -94,8 +94,8 @@ fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
     }
 }
 
-fn of_files(paths: &Paths) -> Result<Configuration> {
-    let Looked { found, files } = files::look(paths);
+fn load_configuration(paths: &Paths) -> Result<Configuration> {
+    let LoadOutcome { found, files } = files::load(paths);
     let told = found.iter().filter(|found| found.severity == Severity::Error || found.code.starts_with("fence-"));
     told.for_each(|found| eprintln!("{}", check::render(found)));
     let files = files?;
@@ -103,7 +103,7 @@ fn of_files(paths: &Paths) -> Result<Configuration> {
     Ok(files.configuration)
 }
 
-fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeName, Vec<Switch>)> {
+fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeName, Vec<FenceDriver>)> {
     let nodes = &configuration.core.nodes;
     let all: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     let node = find_node(nodes, name)
@@ -113,32 +113,32 @@ fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeN
             "refused: {node} is this machine, which could not switch itself on again; run this on another node"
         ));
     }
-    let switches = Switch::all_of(configuration, node);
+    let switches = FenceDriver::all_of(configuration, node);
     if switches.is_empty() {
         return Err(anyhow!("ha.cf has no fence device for {node}; add `#@ fence {node} ...`"));
     }
     Ok((node, switches))
 }
 
-impl Trial<'_> {
+impl FenceTestRun<'_> {
     /// Queries a device and returns whether it works, or `None` if it does not control this node.
-    fn ask(&self, switch: &Switch) -> Option<bool> {
+    fn query(&self, switch: &FenceDriver) -> Option<bool> {
         let (node, begun) = (&self.node, Instant::now());
-        let power = self.runtime.block_on(switch.look());
+        let power = self.runtime.block_on(switch.power_state());
         let took = span(ms(begun.elapsed()));
-        let is_foreign = matches!(power, Ok(Power::Foreign));
+        let is_foreign = matches!(power, Ok(PowerState::Foreign));
         let said = match power {
-            Ok(Power::On) => Ok(format!("answers in {took}: {node} is on")),
-            Ok(Power::Untold) => Ok(format!("answers in {took}, and can reset {node}")),
-            Ok(Power::Off) if self.still_beats() == Some(true) => Err(anyhow!(
+            Ok(PowerState::On) => Ok(format!("answers in {took}: {node} is on")),
+            Ok(PowerState::Unknown) => Ok(format!("answers in {took}, and can reset {node}")),
+            Ok(PowerState::Off) if self.still_beats() == Some(true) => Err(anyhow!(
                 "the device reports that {node} is off, but its heartbeats still arrive; check the outlet and \
                  the options in the fence line"
             )),
-            Ok(Power::Off) => Ok(format!("answers in {took}: {node} is off")),
-            Ok(Power::Foreign) => Ok(format!("skipped: {FOREIGN}")),
+            Ok(PowerState::Off) => Ok(format!("answers in {took}: {node} is off")),
+            Ok(PowerState::Foreign) => Ok(format!("skipped: {FOREIGN}")),
             Err(error) => Err(error.into()),
         };
-        let works = tell(switch, said);
+        let works = print_result(switch, said);
         if is_foreign { None } else { Some(works) }
     }
 
@@ -151,7 +151,7 @@ impl Trial<'_> {
     }
 
     /// Power-cycles the node with each device, and returns the number of devices that failed.
-    fn switch_each(&self, all: &[&Switch]) -> Result<usize> {
+    fn switch_each(&self, all: &[&FenceDriver]) -> Result<usize> {
         // From here on a Ctrl-C or a lost connection must not leave the node off.
         let _runtime = self.runtime.enter();
         let kinds = [SignalKind::interrupt(), SignalKind::hangup(), SignalKind::terminate()];
@@ -168,7 +168,7 @@ impl Trial<'_> {
             // The test watches the heartbeats stop, so the node must first boot after the previous device's test.
             if was_heard {
                 let (node, begun, limit) = (&self.node, Instant::now(), span(ms(BOOTS_WITHIN)));
-                tell(switch, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
+                print_result(switch, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
                 while begun.elapsed() < BOOTS_WITHIN && self.still_beats() == Some(false) {
                     go_on()?;
                 }
@@ -181,42 +181,42 @@ impl Trial<'_> {
         Ok(failed)
     }
 
-    fn switch(&self, switch: &Switch, heard: bool) -> bool {
+    fn switch(&self, switch: &FenceDriver, heard: bool) -> bool {
         let (node, begun) = (&self.node, Instant::now());
         let off = self.runtime.block_on(switch.off());
-        let (took, rest) = (span(ms(begun.elapsed())), Instant::now() + REST);
+        let (took, rest) = (span(ms(begun.elapsed())), Instant::now() + POWER_CYCLE_DELAY);
         let result = match off.map(|()| heard.then(|| self.still_beats()).flatten()) {
-            Err(error) => SwitchTest::Failed(error.to_string()),
-            Ok(Some(true)) => SwitchTest::Failed(format!(
+            Err(error) => FenceTestResult::Failed(error.to_string()),
+            Ok(Some(true)) => FenceTestResult::Failed(format!(
                 "the device reports that {node} is off, but its heartbeats still arrive; it may have switched \
                  off another machine"
             )),
-            Ok(Some(false)) => SwitchTest::Passed,
-            Ok(None) => SwitchTest::Never,
+            Ok(Some(false)) => FenceTestResult::Passed,
+            Ok(None) => FenceTestResult::Never,
         };
         let said = match &result {
-            SwitchTest::Failed(why) => Err(anyhow!("{why}")),
-            SwitchTest::Passed => Ok(format!("{node} is off after {took}, and its heartbeats have stopped")),
-            SwitchTest::Never => Ok(format!(
+            FenceTestResult::Failed(why) => Err(anyhow!("{why}")),
+            FenceTestResult::Passed => Ok(format!("{node} is off after {took}, and its heartbeats have stopped")),
+            FenceTestResult::Never => Ok(format!(
                 "{node} is off after {took}, but sent no heartbeats before, so check that the right machine \
                  lost power. The test is only recorded while systoled runs on both nodes"
             )),
         };
-        let off = tell(switch, said) & self.record(switch, result);
+        let off = print_result(switch, said) & self.record(switch, result);
         std::thread::sleep(rest.saturating_duration_since(Instant::now()));
         // Power on even after a failure, because the device may have switched something off.
         let on = self.runtime.block_on(switch.on()).map_err(|why| anyhow!("{node} may still be off: {why}"));
-        tell(switch, on.map(|said| format!("{node} {said}"))) && off
+        print_result(switch, on.map(|said| format!("{node} {said}"))) && off
     }
 
     /// Persists the result for the daemon. A test that has verified nothing leaves the previous result.
-    fn record(&self, switch: &Switch, result: SwitchTest) -> bool {
+    fn record(&self, switch: &FenceDriver, result: FenceTestResult) -> bool {
         let state_dir = &self.paths.state_dir;
-        if result != SwitchTest::Never
+        if result != FenceTestResult::Never
             && let Err(error) = fences::record(state_dir, switch.fingerprint(), result)
         {
             let why = anyhow!("cannot save the test result in {}: {error}", state_dir.display());
-            return tell(switch, Err(why));
+            return print_result(switch, Err(why));
         }
         true
     }
@@ -227,7 +227,7 @@ impl Trial<'_> {
         let from = Instant::now() + Duration::from_millis(500);
         loop {
             let since = ms(from.elapsed());
-            let seen = Client::of(self.paths).ask(Look).ok().filter(|seen| seen.age_ms == 0)?;
+            let seen = ControlClient::of(self.paths).request(StatusQuery).ok().filter(|seen| seen.age_ms == 0)?;
             let age = seen.status.nodes.iter().find(|node| node.name == self.node)?.last_beat_ms;
             if age.is_some_and(|age| age < since) {
                 return Some(true);
@@ -241,8 +241,8 @@ impl Trial<'_> {
 
 /// Prints a device's result and returns true for success. Output errors are ignored, so a lost terminal does not abort
 /// the test.
-fn tell(switch: &Switch, said: Result<String>) -> bool {
+fn print_result(switch: &FenceDriver, said: Result<String>) -> bool {
     let good = said.is_ok();
-    let _ = output::tell(&format!("{switch}: {}\n", said.unwrap_or_else(|why| format!("FAILED: {why}"))), 0);
+    let _ = output::print(&format!("{switch}: {}\n", said.unwrap_or_else(|why| format!("FAILED: {why}"))), 0);
     good
 }

@@ -4,15 +4,15 @@ mod order;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, ClientError, History};
+use super::client::{ClientError, ControlClient, History};
 use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::StoryOf;
+use crate::protocol::NodeHistory;
 use crate::text::clean;
-use crate::time::Local;
+use crate::time::LocalTimestamp;
 use clap::Args;
-use order::Line;
+use order::MergedEvent;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,7 +21,7 @@ use systole_core::NodeName;
 
 /// Clock differences below this are not reported.
 const SAME_CLOCK_MS: u64 = 1000;
-const USUAL: usize = 40;
+const DEFAULT_EVENT_COUNT: usize = 40;
 /// Events less than this far apart belong to one incident.
 const INCIDENT_MS: u64 = 3000;
 
@@ -37,38 +37,39 @@ pub struct HistoryArgs {
 }
 
 /// The history of each node.
-pub type Stories = BTreeMap<NodeName, StoryOf>;
+pub type NodeHistories = BTreeMap<NodeName, NodeHistory>;
 
 /// `systole history`
 pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
-    let stories = match Client::of(paths).ask(History) {
+    let stories = match ControlClient::of(paths).request(History) {
         Ok(stories) => stories,
         Err(error @ (ClientError::Refused(_) | ClientError::Outdated)) => return output::fail(exit::REFUSED, error),
         Err(error) => return output::fail(exit::NO_DAEMON, error),
     };
     let lines = newest(&stories, arguments.last);
     let text = if arguments.json { object(&stories, &lines) } else { terminal::fit(&page(&stories, &lines)) };
-    output::tell(&text, 0)
+    output::print(&text, 0)
 }
 
 /// Returns the latest events in order. Without an explicit count, the list never starts in the middle of an incident.
-pub fn newest(stories: &Stories, last: Option<u32>) -> Vec<Line<'_>> {
-    let mut lines = order::of(stories);
-    let mut first = lines.len().saturating_sub(last.map_or(USUAL, |last| last as usize));
+pub fn newest(stories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'_>> {
+    let mut lines = order::merge(stories);
+    let mut first = lines.len().saturating_sub(last.map_or(DEFAULT_EVENT_COUNT, |last| last as usize));
     while last.is_none() && first > 0 && lines[first].ours_ms.abs_diff(lines[first - 1].ours_ms) < INCIDENT_MS {
         first -= 1;
     }
     lines.split_off(first)
 }
 
-fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
+fn page(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
     let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
     // Events ordered by timestamp are only marked if the clocks differ.
-    let differs = |story| matches!(story, &StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
+    let differs =
+        |story| matches!(story, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
     let clocks_differ = stories.values().any(differs);
     let (mut text, mut day) = (String::new(), String::new());
-    for Line { node, entry, sure, .. } in lines {
-        let time = Local::at(entry.at_ms);
+    for MergedEvent { node, entry, sure, .. } in lines {
+        let time = LocalTimestamp::at(entry.at_ms);
         let (today, clock) = (time.date(), time.tenth());
         if day != today {
             let _ = writeln!(text, "{today}");
@@ -88,24 +89,24 @@ fn page(stories: &Stories, lines: &[Line<'_>]) -> String {
 }
 
 /// Remarks on nodes whose history is missing, or whose clock differs.
-pub fn remarks(stories: &Stories) -> impl Iterator<Item = String> {
+pub fn remarks(stories: &NodeHistories) -> impl Iterator<Item = String> {
     stories.iter().filter_map(|(node, story)| match story {
-        StoryOf::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
-        StoryOf::Told { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
+        NodeHistory::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
+        NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
             let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
             Some(format!("the clock of {node} is {by} s {way} ours"))
         }
-        StoryOf::Told { .. } => None,
+        NodeHistory::Received { .. } => None,
     })
 }
 
 /// Renders the JSON output. Keys may be added, but never changed or removed.
-fn object(stories: &Stories, lines: &[Line<'_>]) -> String {
-    let node = |(node, story): (&NodeName, &StoryOf)| match story {
-        StoryOf::Told { ahead_ms, .. } => json!({ "node": node, "clock_ahead_ms": ahead_ms }),
-        StoryOf::Unknown { why } => json!({ "node": node, "missing": why }),
+fn object(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
+    let node = |(node, story): (&NodeName, &NodeHistory)| match story {
+        NodeHistory::Received { ahead_ms, .. } => json!({ "node": node, "clock_ahead_ms": ahead_ms }),
+        NodeHistory::Unknown { why } => json!({ "node": node, "missing": why }),
     };
-    let line = |line: &Line<'_>| json!({ "node": line.node, "at_ms": line.entry.at_ms, "text": line.entry.text, "order_known": line.sure });
+    let line = |line: &MergedEvent<'_>| json!({ "node": line.node, "at_ms": line.entry.at_ms, "text": line.entry.text, "order_known": line.sure });
     let nodes: Vec<_> = stories.iter().map(node).collect();
     let events: Vec<_> = lines.iter().map(line).collect();
     serde_json::to_string_pretty(&json!({ "nodes": nodes, "events": events })).unwrap_or_default() + "\n"

@@ -4,17 +4,17 @@
 mod rotate;
 
 use super::ask::report;
-use super::client::{Client, Look};
+use super::client::{ControlClient, StatusQuery};
 use super::output;
 use super::status::keys::nodes;
 use crate::exit;
 use crate::machine::random;
 use crate::paths::Paths;
-use crate::state::{Directory, Store, Writer};
+use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
-use systole_config::{Key, Method};
+use systole_config::{AuthKey, AuthMethod};
 
 const FILE: &str = "authkeys";
 
@@ -23,8 +23,8 @@ const FILE: &str = "authkeys";
 pub struct KeygenArgs {
     /// The key type; sealed encrypts heartbeats. Use sha1 with Heartbeat, or with Systole versions that lack sealed
     /// keys
-    #[arg(long, value_enum, default_value_t = Kind::Sealed, ignore_case = true)]
-    method: Kind,
+    #[arg(long, value_enum, default_value_t = KeyType::Sealed, ignore_case = true)]
+    method: KeyType,
     /// Write the authkeys file, readable only by root, unless it already exists
     #[arg(long)]
     write: bool,
@@ -35,11 +35,11 @@ pub struct KeygenArgs {
 pub struct KeysArgs {
     /// rotate: change the key without an outage, or resume an interrupted rotation [default: show the key of each node]
     #[arg(value_enum, ignore_case = true, hide_possible_values = true)]
-    action: Option<Action>,
+    action: Option<KeysAction>,
     /// The key type; sealed encrypts heartbeats. Use sha1 with Heartbeat, or with Systole versions that lack sealed
     /// keys
-    #[arg(long, value_enum, default_value_t = Kind::Sealed, ignore_case = true, requires = "action")]
-    method: Kind,
+    #[arg(long, value_enum, default_value_t = KeyType::Sealed, ignore_case = true, requires = "action")]
+    method: KeyType,
     /// Read the new key from standard input, as printed by the first node
     #[arg(long, requires = "action", conflicts_with = "method")]
     join: bool,
@@ -49,36 +49,36 @@ pub struct KeysArgs {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Action {
+enum KeysAction {
     Rotate,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Kind {
+enum KeyType {
     Sealed,
     Sha1,
     Crc,
 }
 
-impl Kind {
-    fn draw(self, index: u8) -> Result<Key> {
+impl KeyType {
+    fn generate(self, index: u8) -> Result<AuthKey> {
         let method = match self {
-            Kind::Sealed => Method::Sealed,
-            Kind::Sha1 => Method::Sha1,
-            Kind::Crc => Method::Crc,
+            KeyType::Sealed => AuthMethod::Sealed,
+            KeyType::Sha1 => AuthMethod::Sha1,
+            KeyType::Crc => AuthMethod::Crc,
         };
         let random = random().context("cannot generate a key from /dev/urandom")?;
-        Ok(Key::drawn(index, method, &random))
+        Ok(AuthKey::from_random(index, method, &random))
     }
 }
 
 /// `systole keygen`
 pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
-    let said = arguments.method.draw(1).and_then(|key| {
+    let said = arguments.method.generate(1).and_then(|key| {
         let text = format!("auth 1\n{}", String::from_utf8_lossy(&key.line()));
         if arguments.write { create(&text, paths) } else { Ok(text) }
     });
-    said.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&said, 0))
+    said.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::print(&said, 0))
 }
 
 fn create(text: &str, paths: &Paths) -> Result<String> {
@@ -90,7 +90,7 @@ fn create(text: &str, paths: &Paths) -> Result<String> {
              keys rotate"
         ));
     }
-    let store = Store::new(Directory::of_secrets(&directory), Writer::Command);
+    let store = StateStore::new(DiskDirectory::of_secrets(&directory), WriterProcess::Command);
     store.replace(FILE, text.as_bytes()).map_err(|error| anyhow!("cannot write {}: {error}", path.display()))?;
     Ok(format!(
         "Wrote a new key to {}. Copy the file to the peer with `scp -p`, which keeps its permissions.\n",
@@ -100,10 +100,10 @@ fn create(text: &str, paths: &Paths) -> Result<String> {
 
 /// `systole keys`
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
-    if let Some(Action::Rotate) = arguments.action {
+    if let Some(KeysAction::Rotate) = arguments.action {
         return rotate::run(arguments, paths);
     }
-    report(Client::of(paths).ask(Look).map(|seen| {
+    report(ControlClient::of(paths).request(StatusQuery).map(|seen| {
         let here = seen.protection.iter().map(|protection| protection.describe());
         here.chain(nodes(&seen.status)).collect::<Vec<_>>().join("\n")
     }))

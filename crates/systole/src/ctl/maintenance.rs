@@ -1,16 +1,16 @@
 //! `systole maintenance`: starts, ends or shows maintenance.
 
 use super::ask::report;
-use super::client::{Client, Look};
+use super::client::{ControlClient, StatusQuery};
 use super::output::fail;
 use crate::exit;
 use crate::paths::Paths;
 use crate::time::{clock, ms, span};
-use crate::verdict::maintenance::trouble;
+use crate::verdict::maintenance::maintenance_problem;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{Ask, Status};
+use systole_core::{ClusterRequest, ClusterStatus};
 use systole_sys::wait::wall_ms;
 
 /// Leaves room for the two seconds that the peers have to confirm the request.
@@ -21,7 +21,7 @@ const WITHIN: Duration = Duration::from_secs(10);
 pub struct MaintenanceArgs {
     /// Start or end maintenance [default: show the current state]
     #[arg(value_enum, ignore_case = true, value_name = "on|off", hide_possible_values = true)]
-    what: Option<Word>,
+    what: Option<MaintenanceSwitch>,
     /// With on: only these groups, each by name, service address, or a service unique to it [default: all groups]
     #[arg(value_name = "GROUP")]
     groups: Vec<String>,
@@ -34,7 +34,7 @@ pub struct MaintenanceArgs {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum Word {
+enum MaintenanceSwitch {
     On,
     Off,
 }
@@ -44,38 +44,38 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
     let MaintenanceArgs { what, groups, span, why } = arguments;
     let more = !groups.is_empty() || span.is_some() || why.is_some();
     match what {
-        Some(Word::On) => {
+        Some(MaintenanceSwitch::On) => {
             let for_ms = span.map(ms);
             let why = why.as_deref().unwrap_or_default().trim().to_owned();
-            act(Ask::Maintain { groups: groups.clone(), for_ms, why }, paths)
+            act(ClusterRequest::Maintain { groups: groups.clone(), for_ms, why }, paths)
         }
-        Some(Word::Off) if more => {
+        Some(MaintenanceSwitch::Off) if more => {
             fail(exit::REFUSED, "refused: `off` ends maintenance for all groups, and takes no further arguments")
         }
-        Some(Word::Off) => act(Ask::EndMaintenance, paths),
+        Some(MaintenanceSwitch::Off) => act(ClusterRequest::EndMaintenance, paths),
         None if more => fail(exit::REFUSED, "refused: these options require `on`: systole maintenance on"),
-        None => match Client::of(paths).ask(Look) {
-            Ok(seen) => report(Ok(told(&seen.status))),
+        None => match ControlClient::of(paths).request(StatusQuery) {
+            Ok(seen) => report(Ok(describe(&seen.status))),
             Err(error) => fail(exit::NO_DAEMON, error),
         },
     }
 }
 
-fn act(ask: Ask, paths: &Paths) -> ExitCode {
-    let (client, begins) = (Client::of(paths).within(WITHIN), matches!(ask, Ask::Maintain { .. }));
-    match client.ask(ask) {
+fn act(ask: ClusterRequest, paths: &Paths) -> ExitCode {
+    let (client, begins) = (ControlClient::of(paths).within(WITHIN), matches!(ask, ClusterRequest::Maintain { .. }));
+    match client.request(ask) {
         Ok(said) => println!("{said}"),
         failed => return report(failed),
     }
-    if begins && let Some(maintenance) = client.ask(Look).ok().and_then(|seen| seen.status.maintenance) {
+    if begins && let Some(maintenance) = client.request(StatusQuery).ok().and_then(|seen| seen.status.maintenance) {
         println!("maintenance ends automatically at {}", clock(wall_ms(), maintenance.left_ms));
     }
     ExitCode::SUCCESS
 }
 
 /// Describes the current state of maintenance.
-fn told(status: &Status) -> String {
-    let (Some(maintenance), Some(trouble)) = (&status.maintenance, trouble(status)) else {
+fn describe(status: &ClusterStatus) -> String {
+    let (Some(maintenance), Some(trouble)) = (&status.maintenance, maintenance_problem(status)) else {
         return "maintenance is off; to start it, run: systole maintenance on --for 1h".into();
     };
     format!("{}\nmaintenance ends automatically in {}", trouble.text, span(maintenance.left_ms))
@@ -149,10 +149,10 @@ mod tests {
     }
 
     #[test]
-    fn how_it_stands_is_said_with_its_end_and_the_way_out() {
+    fn description_includes_end_time_and_off_command() {
         let mut status = crate::samples::status();
         status.groups[0].name = Some("web".into());
-        assert!(told(&status).contains("maintenance is off"));
+        assert!(describe(&status).contains("maintenance is off"));
         let beta = NodeName::new("beta").unwrap();
         let maintenance = systole_core::status::MaintenanceStatus {
             left_ms: 5_400_000,
@@ -160,7 +160,7 @@ mod tests {
             why: "new cable".into(),
             unaware: vec![beta],
         };
-        let text = told(&Status { maintenance: Some(maintenance), ..status });
+        let text = describe(&ClusterStatus { maintenance: Some(maintenance), ..status });
         for word in
             ["maintenance of web until ", " (new cable): ", "beta has not confirmed", "maintenance off", "1 h 30 min"]
         {

@@ -77,7 +77,7 @@ enum Command {
     /// Waits until they run there.
     ///
     /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
-    Standby(ask::WhichArgs),
+    Standby(ask::GroupSelectionArgs),
     /// Move groups to this node
     ///
     /// Waits until they run here.
@@ -143,7 +143,7 @@ enum Command {
     ///
     /// Exit status: 0 success, 1 refused or failed.
     #[command(name = "replica", visible_alias = "copy")]
-    Copy(copy::CopyArgs),
+    Copy(copy::ReplicaArgs),
     /// Act as the fence-peer handler of DRBD
     ///
     /// Requests the write grant, so that the resource in DRBD_RESOURCE can continue without its replica.
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn the_old_words_are_understood_and_others_are_not() {
+    fn released_commands_parse_and_invalid_arguments_do_not() {
         for words in
             [&["standby"][..], &["takeover", "failback"], &["move", "web", "beta"], &["cleanup"], &["status", "--json"]]
         {

@@ -1,8 +1,8 @@
 //! For `systole check`: compares the arguments of OCF agents with the parameters in their metadata. Metadata can be
 //! wrong, so all findings are warnings.
 
-use crate::hands::agent::environment::Environment;
-use crate::hands::agent::ocf::{Ocf, Parameter};
+use crate::hands::agent::environment::ScriptEnvironment;
+use crate::hands::agent::ocf::{OcfAgent, OcfParameter};
 use crate::text::clean;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,12 @@ const COMMON_PREFIXES: [&str; 3] = ["trace_", "CRM_meta_", "OCF_"];
 /// Returns a warning for each unknown or missing parameter of an OCF agent.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
-    let (path, environment) = (configuration.directory.join("haresources"), Arc::new(Environment::new(configuration)));
+    let (path, environment) =
+        (configuration.directory.join("haresources"), Arc::new(ScriptEnvironment::new(configuration)));
     let (mut metadata, mut found) = (BTreeMap::new(), Vec::new());
     for resource in configuration.groups.iter().flat_map(|group| &group.resources) {
         let ResourceKind::Ocf { provider, agent } = &resource.kind else { continue };
-        let ocf = Ocf::new(provider, agent, resource, "", Arc::clone(&environment));
+        let ocf = OcfAgent::new(provider, agent, resource, "", Arc::clone(&environment));
         let parameters = metadata.entry((provider, agent)).or_insert_with(|| runtime.block_on(ocf.parameters()));
         let names: Vec<&str> = parameters.iter().map(|parameter| parameter.name.as_str()).collect();
         for problem in problems(&resource.arguments, parameters) {
@@ -32,7 +33,7 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
 }
 
 /// Lists unknown and missing parameters. Values are omitted, because they may be passwords.
-fn problems(arguments: &[String], parameters: &[Parameter]) -> Vec<String> {
+fn problems(arguments: &[String], parameters: &[OcfParameter]) -> Vec<String> {
     let given: Option<Vec<&str>> = arguments.iter().map(|argument| Some(argument.split_once('=')?.0)).collect();
     let Some(given) = given else { return Vec::new() };
     if parameters.is_empty() {

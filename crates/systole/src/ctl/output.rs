@@ -7,7 +7,7 @@ use std::process::ExitCode;
 const UNWRITTEN: u8 = 74;
 
 /// Writes the text to standard output and returns `code`. A closed pipe (`| head`) is not an error.
-pub fn tell(text: &str, code: u8) -> ExitCode {
+pub fn print(text: &str, code: u8) -> ExitCode {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {

@@ -18,12 +18,12 @@ use crate::machine::surroundings;
 use crate::paths::Paths;
 use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
-use progress::Progress;
+use progress::ProgressLine;
 use std::process::ExitCode;
 use std::time::Instant;
-use systole_config::{Severity, SourceFile, Sources, Surroundings};
-use systole_sim::Plan;
-use systole_sim::rehearse::{Level, Pair, Proposal, Row, Stage, proposal};
+use systole_config::{ConfigSources, HostFacts, Severity, SourceFile};
+use systole_sim::ClusterPlan;
+use systole_sim::rehearse::{FaultPair, IncidentResult, LevelProposal, RehearsalCluster, RehearsedLevel, proposal};
 
 /// The exit status for an invalid configuration, as in `check`.
 const ERRORS: u8 = 2;
@@ -49,12 +49,12 @@ pub struct RehearseArgs {
     fault: Option<String>,
     /// Output format
     #[arg(long, value_enum, default_value = "human")]
-    format: Format,
+    format: RehearsalFormat,
 }
 
 /// The output format of `rehearse` and `plan`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum RehearsalFormat {
     /// Text and tables
     Human,
     /// One JSON object
@@ -63,18 +63,18 @@ pub enum Format {
 
 /// The results of a rehearsal, for both output formats.
 struct Rehearsal {
-    stage: Stage,
-    rows: Vec<Row>,
+    stage: RehearsalCluster,
+    rows: Vec<IncidentResult>,
     /// `None` if `--fault` selected only some faults.
-    whole: Option<Whole>,
+    whole: Option<FullResults>,
     seconds: f64,
 }
 
 /// The results that need all faults to have been simulated.
-struct Whole {
-    pairs: Vec<Pair>,
-    level: Level,
-    proposal: Option<Proposal>,
+struct FullResults {
+    pairs: Vec<FaultPair>,
+    level: RehearsedLevel,
+    proposal: Option<LevelProposal>,
 }
 
 /// Runs `systole rehearse`.
@@ -83,65 +83,65 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
         Ok(stage) => stage,
         Err(why) => return fail("rehearse", &why),
     };
-    let rehearsal = rehearse(stage, arguments.fault.as_deref(), &Progress::on_stderr());
+    let rehearsal = rehearse(stage, arguments.fault.as_deref(), &ProgressLine::on_stderr());
     if rehearsal.rows.is_empty() {
         let word = arguments.fault.as_deref().unwrap_or_default();
         return fail("rehearse", &anyhow!("no fault name contains `{word}`; run `systole plan` to list the faults"));
     }
     let text = match arguments.format {
-        Format::Human => table::page(&rehearsal, arguments.pairs),
-        Format::Json => json::text(&rehearsal, arguments.pairs),
+        RehearsalFormat::Human => table::page(&rehearsal, arguments.pairs),
+        RehearsalFormat::Json => json::text(&rehearsal, arguments.pairs),
     };
     show(&text)
 }
 
-fn rehearse(stage: Stage, word: Option<&str>, progress: &Progress) -> Rehearsal {
+fn rehearse(stage: RehearsalCluster, word: Option<&str>, progress: &ProgressLine) -> Rehearsal {
     let (begun, jobs) = (Instant::now(), jobs());
     let asked = stage.catalogue().into_iter().filter(|incident| word.is_none_or(|word| incident.name.contains(word)));
     let rows = stage.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {
-        let level = Level::of(stage.plan(), &rows);
+        let level = RehearsedLevel::of(stage.plan(), &rows);
         // If the changed cluster would not start its services, there is nothing to propose.
         let proposal = {
             let _phase = progress.phase("ways to raise the level");
             proposal(stage.plan(), &level, jobs).ok().flatten()
         };
-        Whole { pairs: stage.pairs(&rows, jobs, progress.counted("pairs of faults")), level, proposal }
+        FullResults { pairs: stage.pairs(&rows, jobs, progress.counted("pairs of faults")), level, proposal }
     });
     Rehearsal { stage, rows, whole, seconds: begun.elapsed().as_secs_f64() }
 }
 
 /// Starts the configured cluster in the simulator. Similar groups may be simulated by one representative, except those
 /// named in `words`.
-fn stage(paths: &Paths, words: &str) -> Result<Stage> {
-    Ok(Stage::of_kinds(plan(paths)?, words)?)
+fn stage(paths: &Paths, words: &str) -> Result<RehearsalCluster> {
+    Ok(RehearsalCluster::with_representatives(plan(paths)?, words)?)
 }
 
 /// Reads the cluster from `ha.cf` and `haresources`. Interfaces and devices are not checked, because the configuration
 /// may be meant for other hosts. `authkeys` need not be readable.
-fn plan(paths: &Paths) -> Result<Plan> {
+fn plan(paths: &Paths) -> Result<ClusterPlan> {
     let (sources, around) = surroundings::gather(paths);
     plan_of(sources, around)
 }
 
-fn plan_of(sources: Sources, around: Surroundings) -> Result<Plan> {
-    let (sources, around) = anywhere(sources, around);
-    Plan::from_sources(&sources, &around).map_err(|refused| {
+fn plan_of(sources: ConfigSources, around: HostFacts) -> Result<ClusterPlan> {
+    let (sources, around) = without_host_facts(sources, around);
+    ClusterPlan::from_sources(&sources, &around).map_err(|refused| {
         let errors = refused.diagnostics.iter().filter(|d| d.severity == Severity::Error);
         anyhow!(errors.map(render).collect::<Vec<_>>().join("\n\n"))
     })
 }
 
 /// Removes the keys and the host-specific facts, so that the configuration can be read on any host.
-fn anywhere(sources: Sources, around: Surroundings) -> (Sources, Surroundings) {
+fn without_host_facts(sources: ConfigSources, around: HostFacts) -> (ConfigSources, HostFacts) {
     let text = b"auth 1\n1 sha1 keys-play-no-part-here\n".to_vec().into();
     let keys = SourceFile { path: "authkeys".into(), text, mode: 0o600, uid: around.my_uid };
-    let sources = Sources { authkeys: Ok(keys), ..sources };
-    let unknown = Surroundings::default();
+    let sources = ConfigSources { authkeys: Ok(keys), ..sources };
+    let unknown = HostFacts::default();
     // Keep the networks: as in `check`, they decide which addresses a link failure affects.
     let interfaces = around.hiding(|_| true);
-    let Surroundings { catalogue, my_uid, uname, .. } = around;
-    (sources, Surroundings { catalogue, my_uid, uname, interfaces, ..unknown })
+    let HostFacts { catalogue, my_uid, uname, .. } = around;
+    (sources, HostFacts { catalogue, my_uid, uname, interfaces, ..unknown })
 }
 
 fn fail(command: &str, error: &anyhow::Error) -> ExitCode {
@@ -150,7 +150,7 @@ fn fail(command: &str, error: &anyhow::Error) -> ExitCode {
 }
 
 fn show(text: &str) -> ExitCode {
-    output::tell(text, 0)
+    output::print(text, 0)
 }
 
 /// One thread for each processor.

@@ -2,23 +2,23 @@
 //! current configuration. See changes.rs for the preview of the changes.
 
 use super::ask::report;
-use super::client::{Client, ClientError, Look, ReadKeys};
+use super::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use super::directories;
 use super::{changes, output};
 use crate::exit;
-use crate::machine::manager::Manager;
+use crate::machine::manager::ServiceManager;
 use crate::machine::{running, surroundings};
 use crate::paths::Paths;
 use crate::state::accepted;
 use crate::text::clean;
-use crate::witness::duties::Duties;
+use crate::witness::duties::PairConfigs;
 use clap::Args;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 use systole_config::unknown_fence_nodes;
 use systole_core::status::NodeStatus;
-use systole_core::{Ask, ClaimState, NodeName, Status};
+use systole_core::{ClaimState, ClusterRequest, ClusterStatus, NodeName};
 
 /// The key file, which a running daemon can reload without a restart.
 const KEYS: &str = "authkeys";
@@ -28,7 +28,7 @@ const GONE_WITHIN: Duration = Duration::from_secs(12);
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 /// Time for a few heartbeats. Peers refuse their own restart until they have received one from the new daemon.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Arguments of `systole restart`.
 #[derive(Debug, Clone, Args)]
@@ -54,28 +54,28 @@ pub struct ReloadArgs {
 }
 
 /// The directories of the running daemon and of the next one.
-struct Change {
+struct RestartPaths {
     now: Paths,
     next: Paths,
 }
 
-impl Change {
+impl RestartPaths {
     /// # Errors
     /// Prints the reason and returns the exit status if no daemon is running, or the next one would not use
     /// `--config-dir`.
-    fn of(paths: &Paths, only_say: bool) -> Result<Change, ExitCode> {
+    fn of(paths: &Paths, only_say: bool) -> Result<RestartPaths, ExitCode> {
         let now = directories::of_daemon(paths.clone());
         // Report an unreachable daemon before any configuration problem.
-        if let (false, Err(error)) = (only_say, Client::of(&now).reach()) {
+        if let (false, Err(error)) = (only_say, ControlClient::of(&now).reach()) {
             return Err(report(Err(error)));
         }
-        if running::pid(&now.run_dir).and_then(Manager::of) != Some(Manager::Systemd) {
-            return Ok(Change { next: now.clone(), now });
+        if running::pid(&now.run_dir).and_then(ServiceManager::of) != Some(ServiceManager::Systemd) {
+            return Ok(RestartPaths { next: now.clone(), now });
         }
         let next = directories::of_next(now.clone());
         let (reads, real) = (next.config(), |path: &Path| std::fs::canonicalize(path).ok());
         if real(&reads) == real(&now.config()) {
-            return Ok(Change { now, next });
+            return Ok(RestartPaths { now, next });
         }
         let reads = reads.display();
         if let Some(named) = &paths.config_dir {
@@ -86,25 +86,25 @@ impl Change {
             )));
         }
         println!("the new daemon will read its configuration from {reads}, as set in its systemd unit");
-        Ok(Change { now, next })
+        Ok(RestartPaths { now, next })
     }
 }
 
 /// `systole restart`
 pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
-    let Change { now, next } = match Change::of(paths, false) {
+    let RestartPaths { now, next } = match RestartPaths::of(paths, false) {
         Ok(change) => change,
         Err(code) => return code,
     };
     // Ask the daemon whether it is a witness, because the configuration may have changed since it started.
-    if let Err(ClientError::Witness(_)) = Client::of(&now).ask(Look) {
+    if let Err(ClientError::Witness(_)) = ControlClient::of(&now).request(StatusQuery) {
         return restart_witness(&now, &next);
     }
     match changes::of_restart(&next) {
         Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
         Err(why) => return output::fail(exit::REFUSED, why),
     }
-    renew(arguments.within, true, &now)
+    restart_daemon(arguments.within, true, &now)
 }
 
 /// Restarts a witness. It runs no groups, so no node has to wait for it. Its configuration is checked first, because it
@@ -114,7 +114,7 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
     if !rustix::process::geteuid().is_root() {
         return refused("only root may restart this witness: run this with sudo");
     }
-    let mut read = Duties::below(next.config()).changes().into_iter();
+    let mut read = PairConfigs::below(next.config()).changes().into_iter();
     if let Some((directory, _)) = read.find(|(_, duty)| matches!(duty, Some(Err(_)))) {
         return refused(&format!(
             "refused: the configuration in {} has errors, so this witness would stop serving that cluster; see \
@@ -122,12 +122,12 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
             directory.display()
         ));
     }
-    let Some(manager) = running::pid(&now.run_dir).and_then(Manager::of) else {
+    let Some(manager) = running::pid(&now.run_dir).and_then(ServiceManager::of) else {
         return refused("this witness is not run by a service manager; stop systoled and start it again manually");
     };
     let words @ [program, arguments @ ..] = manager.command("restart");
     match Command::new(program).args(arguments).status() {
-        Ok(status) if status.success() => output::tell("the witness was restarted; no group is affected\n", 0),
+        Ok(status) if status.success() => output::print("the witness was restarted; no group is affected\n", 0),
         Ok(_) => refused(&format!("the witness could not be restarted; see: {}", manager.command("status").join(" "))),
         Err(error) => refused(&format!("cannot run {}: {error}", words.join(" "))),
     }
@@ -135,11 +135,11 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
 
 /// `systole reload`
 pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
-    let Change { now, next } = match Change::of(paths, arguments.dry_run) {
+    let RestartPaths { now, next } = match RestartPaths::of(paths, arguments.dry_run) {
         Ok(change) => change,
         Err(code) => return code,
     };
-    if crate::witness::duties::are_of_this_machine(&next) {
+    if crate::witness::duties::is_witness_host(&next) {
         println!("this machine is a witness, which reloads its configuration automatically");
         return ExitCode::SUCCESS;
     }
@@ -155,7 +155,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         ));
     }
     let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
-        && running::goes_by_these(&next) == Some(true);
+        && running::uses_current_configuration(&next) == Some(true);
     if keys_alone {
         println!("only {KEYS} has changed; the daemon reloads it without a restart");
     } else if work.lines.is_empty() {
@@ -166,7 +166,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if keys_alone {
-        return report(Client::of(&now).ask(ReadKeys));
+        return report(ControlClient::of(&now).request(ReadKeys));
     }
     if !work.interrupts.is_empty() && !arguments.restart {
         if !is_standby_for(&work.interrupts, &now) {
@@ -177,16 +177,16 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         }
         println!("this node is the standby for those groups, so nothing is restarted here");
     }
-    let code = renew(None, !arguments.no_wait, &now);
+    let code = restart_daemon(None, !arguments.no_wait, &now);
     if !arguments.no_wait {
-        name_others(&now);
+        warn_about_peers(&now);
     }
     code
 }
 
 /// Returns true if the daemon confirms that none of these groups runs here or is about to.
 fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
-    let Ok(seen) = Client::of(paths).ask(Look) else { return false };
+    let Ok(seen) = ControlClient::of(paths).request(StatusQuery) else { return false };
     keys.iter().all(|key| seen.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
 }
 
@@ -199,7 +199,7 @@ fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
 }
 
 /// Reminds the operator of peers whose configuration differs.
-fn name_others(paths: &Paths) {
+fn warn_about_peers(paths: &Paths) {
     for node in nodes(paths).filter(|node| node.same_configuration == Some(false)) {
         println!(
             "{0} still uses a different configuration; copy this one there, then run on {0}: systole reload",
@@ -212,56 +212,56 @@ fn refused(why: &str) -> ExitCode {
     output::fail(exit::REFUSED, why)
 }
 
-fn renew(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
-    let manager = running::pid(&paths.run_dir).and_then(Manager::of);
-    let others = hearing(paths);
-    let ask = Ask::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
-    let said = match Client::of(paths).ask(ask) {
+fn restart_daemon(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
+    let manager = running::pid(&paths.run_dir).and_then(ServiceManager::of);
+    let others = peers_receiving_us(paths);
+    let ask = ClusterRequest::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
+    let said = match ControlClient::of(paths).request(ask) {
         Ok(said) => said,
         failed => return report(failed),
     };
     println!("{}", exit_message(&said, manager));
     // Wait for the exit, because a calling script may start a new daemon next.
-    comes(GONE_WITHIN, || !heart_lives(paths));
+    wait_until(GONE_WITHIN, || !heart_lives(paths));
     if !wait {
         return ExitCode::SUCCESS;
     }
     let Some(manager) = manager else { return ExitCode::SUCCESS };
     let within = within.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
-    if !comes(within, || looks_after_all(paths)) {
+    if !wait_until(within, || is_daemon_ready(paths)) {
         return refused(&format!(
             "the daemon did not restart in time, so the peer will take over; see: {}",
             manager.command("status").join(" ")
         ));
     }
-    comes(HEARD_WITHIN, || others.iter().all(|node| hearing(paths).contains(node)));
+    wait_until(HEARD_WITHIN, || others.iter().all(|node| peers_receiving_us(paths).contains(node)));
     println!("the daemon is running again");
     ExitCode::SUCCESS
 }
 
 /// Returns the peers that receive this node's heartbeats.
-fn hearing(paths: &Paths) -> Vec<NodeName> {
+fn peers_receiving_us(paths: &Paths) -> Vec<NodeName> {
     nodes(paths).filter(|node| node.hears_us == Some(true)).map(|node| node.name).collect()
 }
 
 /// Returns the status of all nodes, or nothing if the daemon does not respond.
 fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
-    Client::of(paths).ask(Look).into_iter().flat_map(|seen| seen.status.nodes)
+    ControlClient::of(paths).request(StatusQuery).into_iter().flat_map(|seen| seen.status.nodes)
 }
 
 /// Returns true once the new daemon responds and has inspected every group.
-fn looks_after_all(paths: &Paths) -> bool {
-    let looked = |status: &Status| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
-    Client::of(paths).ask(Look).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
+fn is_daemon_ready(paths: &Paths) -> bool {
+    let looked = |status: &ClusterStatus| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
+    ControlClient::of(paths).request(StatusQuery).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
 }
 
-fn comes(within: Duration, condition: impl Fn() -> bool) -> bool {
+fn wait_until(within: Duration, condition: impl Fn() -> bool) -> bool {
     let end = Instant::now() + within;
     while Instant::now() < end {
         if condition() {
             return true;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     false
 }
@@ -274,7 +274,7 @@ fn heart_lives(paths: &Paths) -> bool {
 }
 
 /// Adds advice to the daemon's response if no service manager will start the next daemon.
-fn exit_message(response: &str, manager: Option<Manager>) -> String {
+fn exit_message(response: &str, manager: Option<ServiceManager>) -> String {
     match manager {
         Some(_) => response.to_owned(),
         None => format!("{response}\nno service manager runs systoled here: start it again before that"),
@@ -284,6 +284,6 @@ fn exit_message(response: &str, manager: Option<Manager>) -> String {
 #[cfg(test)]
 #[test]
 fn manual_start_is_advised_only_without_a_service_manager() {
-    assert_eq!(exit_message("exiting", Some(Manager::Systemd)), "exiting");
+    assert_eq!(exit_message("exiting", Some(ServiceManager::Systemd)), "exiting");
     assert!(exit_message("exiting", None).ends_with("start it again before that"));
 }

@@ -11,19 +11,19 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, ClientError, WithLevel};
-use super::rehearse::level::of_files;
+use super::client::{ClientError, ControlClient, StatusWithLevelQuery};
+use super::rehearse::level::from_files;
 use super::{output, terminal};
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::level::{Faults, ProtectionLevel};
+use crate::protocol::level::{LevelFaults, ProtectionLevel};
 use crate::text::clean;
 use crate::verdict::worst;
 use anyhow::anyhow;
 use clap::Args;
-use page::Style;
-pub use page::limit_words;
-pub use seen::Seen;
+use page::StatusStyle;
+pub use page::describe_timeout;
+pub use seen::StatusReport;
 use std::process::ExitCode;
 
 /// Arguments of `systole status`.
@@ -39,12 +39,12 @@ pub struct StatusArgs {
 
 /// `systole status`
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
-    let seen = match Client::of(paths).ask(WithLevel) {
+    let seen = match ControlClient::of(paths).request(StatusWithLevelQuery) {
         Ok(seen) => seen,
         Err(ClientError::Witness(pairs)) => return super::witness::here::status(&pairs, arguments.json),
         Err(error) => return no_status(arguments, &error.to_string()),
     };
-    let troubles = seen.troubles();
+    let troubles = seen.problems();
     let level = level(&seen, paths);
     let code = worst(&troubles);
     let text = if arguments.json {
@@ -57,31 +57,31 @@ pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
         };
         let colour = terminal::colour();
         let page = if arguments.verbose {
-            page_of(&seen, Style { colour, verbose: true }) + "\n"
+            page_of(&seen, StatusStyle { colour, verbose: true }) + "\n"
         } else {
             summary::summary(&seen, colour)
         };
         terminal::fit(&format!("{page}{level}\n"))
     };
-    output::tell(&text, code)
+    output::print(&text, code)
 }
 
 /// Returns the protection level from the daemon, or derives it from the configuration if the daemon sent none.
-fn level(seen: &Seen, paths: &Paths) -> anyhow::Result<ProtectionLevel> {
+fn level(seen: &StatusReport, paths: &Paths) -> anyhow::Result<ProtectionLevel> {
     match (&seen.level, &seen.no_level) {
         (Some(level), _) => Ok(level.clone()),
         (None, Some(why)) => Err(anyhow!(clean(why, 1000))),
-        _ => of_files(paths, &seen.status.node, Faults::of(&seen.status, &seen.found, &seen.fences)),
+        _ => from_files(paths, &seen.status.node, LevelFaults::of(&seen.status, &seen.found, &seen.fences)),
     }
 }
 
 /// Renders the detailed status for `systole top`, without statistics or the protection level.
-pub fn for_people(seen: &Seen, colour: bool) -> String {
-    page_of(seen, Style { colour, verbose: false })
+pub fn for_people(seen: &StatusReport, colour: bool) -> String {
+    page_of(seen, StatusStyle { colour, verbose: false })
 }
 
-fn page_of(seen: &Seen, style: Style) -> String {
-    page::page(seen, &seen.troubles(), style) + &fences::lines(&seen.fences, style.colour)
+fn page_of(seen: &StatusReport, style: StatusStyle) -> String {
+    page::page(seen, &seen.problems(), style) + &fences::lines(&seen.fences, style.colour)
 }
 
 fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {

@@ -2,13 +2,13 @@
 
 mod keys;
 
-use super::client::{Client, Look};
+use super::client::{ControlClient, StatusQuery};
 use super::status;
 use super::terminal;
 use crate::exit;
 use crate::paths::Paths;
 use clap::Args;
-use keys::Key;
+use keys::KeyAction;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Write, stdin, stdout};
 use std::process::ExitCode;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Longer than the 2 s that the hands process waits for the heart process.
 const WITHIN: Duration = Duration::from_secs(3);
 /// The size assumed for a terminal that does not report one.
-const USUAL: (usize, usize) = (80, 24);
+const DEFAULT_SIZE: (usize, usize) = (80, 24);
 /// Escape sequences that enter and leave the alternate screen, with line wrapping and the cursor turned off.
 const ENTER: &str = "\x1b[?1049h\x1b[?7l\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?7h\x1b[?1049l";
@@ -42,7 +42,7 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
     let _screen = Screen::enter();
     let (mut drawn, mut first) = (0_u32, 0_usize);
     loop {
-        let (text, next) = (picture(paths), Instant::now() + Duration::from_secs(arguments.every.into()));
+        let (text, next) = (status_text(paths), Instant::now() + Duration::from_secs(arguments.every.into()));
         let mut room = draw(&text, &mut first);
         drawn = drawn.saturating_add(1);
         if arguments.count.is_some_and(|count| drawn >= count) {
@@ -50,9 +50,9 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
         }
         while let Some(key) = next.checked_duration_since(Instant::now()).and_then(keys::next) {
             first = match key {
-                Key::Quit => return ExitCode::SUCCESS,
-                Key::Lines(by) => first.saturating_add_signed(by),
-                Key::Pages(by) => first.saturating_add_signed(by * room.cast_signed()),
+                KeyAction::Quit => return ExitCode::SUCCESS,
+                KeyAction::Lines(by) => first.saturating_add_signed(by),
+                KeyAction::Pages(by) => first.saturating_add_signed(by * room.cast_signed()),
             };
             room = draw(&text, &mut first);
         }
@@ -60,8 +60,8 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Returns the current status, or the error. An error does not end `top`, because the daemon may come back.
-fn picture(paths: &Paths) -> String {
-    match Client::of(paths).within(WITHIN).ask(Look) {
+fn status_text(paths: &Paths) -> String {
+    match ControlClient::of(paths).within(WITHIN).request(StatusQuery) {
         Ok(seen) => status::for_people(&seen, terminal::colour()),
         Err(why) => format!("systole: {why}\n"),
     }
@@ -70,7 +70,7 @@ fn picture(paths: &Paths) -> String {
 /// Draws the verdict and, below it, the remaining lines from the scroll position `first`, which is clamped. Returns how
 /// many of those lines fit.
 fn draw(text: &str, first: &mut usize) -> usize {
-    let (columns, rows) = terminal::size().unwrap_or(USUAL);
+    let (columns, rows) = terminal::size().unwrap_or(DEFAULT_SIZE);
     let text = terminal::wrap(text, columns);
     let (others, room) = (text.lines().count().saturating_sub(1), rows.saturating_sub(2).max(1));
     *first = others.saturating_sub(room).min(*first);

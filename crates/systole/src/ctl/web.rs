@@ -15,14 +15,14 @@ mod view;
 use crate::exit;
 use crate::hands::page;
 use crate::paths::Paths;
-use access::Access;
+use access::AccessPolicy;
 use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// The default listen address.
-const USUAL: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6940);
+const DEFAULT_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6940);
 
 /// Arguments of `systole web`.
 #[derive(Debug, Clone, Args)]
@@ -52,24 +52,25 @@ pub fn run(arguments: &WebArgs, paths: &Paths) -> ExitCode {
 fn serve(arguments: &WebArgs, paths: &Paths) -> anyhow::Result<()> {
     let said = match arguments.listen {
         Some(_) => Vec::new(),
-        None => page::wanted(&paths.run_dir).map_err(|error| {
+        None => page::listen_addresses(&paths.run_dir).map_err(|error| {
             anyhow::anyhow!("cannot read the listen addresses from {}: {error}", paths.run_dir.display())
         })?,
     };
     let (places, by_files) = match arguments.listen {
         Some(place) => (vec![place], false),
-        None if said.is_empty() => (vec![USUAL.into()], false),
+        None if said.is_empty() => (vec![DEFAULT_ADDRESS.into()], false),
         None => (said, true),
     };
-    let word = arguments.token_file.clone().or_else(|| if page::is_open(&places) { usual_word(paths) } else { None });
-    let access = Access::of(&places, word.as_deref(), &arguments.host)?;
+    let word =
+        arguments.token_file.clone().or_else(|| if page::is_open(&places) { default_token_file(paths) } else { None });
+    let access = AccessPolicy::of(&places, word.as_deref(), &arguments.host)?;
     server::run(&places, by_files, access, paths.clone())
 }
 
 /// Returns the token file next to ha.cf or, if that is unreadable, the daemon's copy.
-fn usual_word(paths: &Paths) -> Option<PathBuf> {
+fn default_token_file(paths: &Paths) -> Option<PathBuf> {
     [paths.config(), paths.run_dir.clone()]
-        .map(|directory| directory.join(page::WORD))
+        .map(|directory| directory.join(page::TOKEN_FILE))
         .into_iter()
         .find(|file| std::fs::File::open(file).is_ok())
 }

@@ -4,19 +4,19 @@ mod telling;
 #[cfg(test)]
 mod tests;
 
-use super::client::{Client, Explain};
+use super::client::{ControlClient, ExplainQuery};
 use super::output;
-use super::status::Seen;
+use super::status::StatusReport;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::decision::{Mark, OfGroup, Record};
-use crate::protocol::{Finding, meant};
+use crate::protocol::decision::{DecisionRecord, GroupDecisions, StageKind};
+use crate::protocol::{Finding, resolve_group};
 use crate::text::clean;
-use crate::verdict::maintenance::trouble;
+use crate::verdict::maintenance::maintenance_problem;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
-use systole_core::Status;
+use systole_core::ClusterStatus;
 use systole_core::status::GroupStatus;
 
 /// Arguments of `systole why`.
@@ -31,14 +31,15 @@ pub struct WhyArgs {
 
 /// `systole why`
 pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
-    let Seen { status, age_ms, decisions, found, called, .. } = match Client::of(paths).ask(Explain { level: false }) {
-        Ok(seen) => seen,
-        Err(error) => return output::fail(exit::NO_DAEMON, error),
-    };
+    let StatusReport { status, age_ms, decisions, found, group_aliases: called, .. } =
+        match ControlClient::of(paths).request(ExplainQuery { level: false }) {
+            Ok(seen) => seen,
+            Err(error) => return output::fail(exit::NO_DAEMON, error),
+        };
     let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
-    let named = arguments.group.as_deref().map(|word| meant(word, &keys, &called));
+    let named = arguments.group.as_deref().map(|word| resolve_group(word, &keys, &called));
     let wanted = |group: &&GroupStatus| named.as_ref().is_none_or(|key| *key == group.key);
-    let groups: Vec<(&GroupStatus, Option<&OfGroup>)> = status
+    let groups: Vec<(&GroupStatus, Option<&GroupDecisions>)> = status
         .groups
         .iter()
         .filter(wanted)
@@ -56,12 +57,17 @@ pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
     } else {
         page(&status, age_ms, &groups, &found.findings)
     };
-    output::tell(&if arguments.json { text } else { super::terminal::fit(&text) }, 0)
+    output::print(&if arguments.json { text } else { super::terminal::fit(&text) }, 0)
 }
 
-fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)], findings: &[Finding]) -> String {
-    let maintenance = trouble(status).map(|maintenance| clean(&maintenance.text, 1000) + ".\n\n");
-    let old = telling::old(age_ms) + &maintenance.unwrap_or_default();
+fn page(
+    status: &ClusterStatus,
+    age_ms: u64,
+    groups: &[(&GroupStatus, Option<&GroupDecisions>)],
+    findings: &[Finding],
+) -> String {
+    let maintenance = maintenance_problem(status).map(|maintenance| clean(&maintenance.text, 1000) + ".\n\n");
+    let old = telling::stale_warning(age_ms) + &maintenance.unwrap_or_default();
     if groups.is_empty() {
         return old + "No group is configured in haresources.\n";
     }
@@ -71,7 +77,7 @@ fn page(status: &Status, age_ms: u64, groups: &[(&GroupStatus, Option<&OfGroup>)
 }
 
 /// Returns the JSON for one group, newest decision first. Keys may be added, but never changed or removed.
-fn object(group: &GroupStatus, known: Option<&OfGroup>) -> Value {
+fn object(group: &GroupStatus, known: Option<&GroupDecisions>) -> Value {
     let decisions: Vec<Value> = known.iter().flat_map(|known| known.records.iter().rev()).map(decision).collect();
     json!({
         "group": group.key,
@@ -86,10 +92,10 @@ fn object(group: &GroupStatus, known: Option<&OfGroup>) -> Value {
 }
 
 /// Returns the JSON for one decision. Times are in milliseconds since its first stage.
-fn decision(record: &Record) -> Value {
+fn decision(record: &DecisionRecord) -> Value {
     let stages = record.in_order();
     let first = stages.first().map_or(0, |stage| stage.at_ns);
-    let stage = |stage: &&crate::protocol::decision::Stage| {
+    let stage = |stage: &&crate::protocol::decision::DecisionStage| {
         json!({
             "stage": stage.mark,
             "of": stage.of,
@@ -106,15 +112,15 @@ fn decision(record: &Record) -> Value {
         "outcome": record.outcome,
         "refused_before": record.refused,
         "stages": stages.iter().map(stage).collect::<Vec<_>>(),
-        "verdict_to_answer_ms": between(record, Mark::Verdict).map(ms),
+        "verdict_to_answer_ms": between(record, StageKind::Verdict).map(ms),
     })
 }
 
 /// Returns the nanoseconds from a stage until the last service passed its first health check.
-fn between(record: &Record, from: Mark) -> Option<u64> {
+fn between(record: &DecisionRecord, from: StageKind) -> Option<u64> {
     let stages = record.in_order();
     let from = stages.iter().find(|stage| stage.mark == from)?.at_ns;
-    let answered = stages.iter().rev().find(|stage| stage.mark == Mark::Answered)?.at_ns;
+    let answered = stages.iter().rev().find(|stage| stage.mark == StageKind::Answered)?.at_ns;
     Some(answered.saturating_sub(from))
 }
 

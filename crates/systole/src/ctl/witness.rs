@@ -5,12 +5,12 @@ mod setup;
 
 use super::{check, output};
 use crate::exit;
-use crate::files::{self, Files, Looked};
-use crate::hands::folder::{Folder, StoreError};
+use crate::files::{self, LoadOutcome, LoadedConfig};
+use crate::hands::folder::{StoreError, WitnessClient};
 use crate::hands::witness_host;
-use crate::machine::draw_life;
-use crate::media::resolve::Fallback;
-use crate::media::witness::Place;
+use crate::machine::new_session_id;
+use crate::media::resolve::ResolverFallback;
+use crate::media::witness::WitnessEndpoint;
 use crate::paths::Paths;
 use crate::time::span;
 use crate::witness::duties;
@@ -19,9 +19,9 @@ use clap::{Args, Subcommand};
 use rustix::event::{PollFd, PollFlags};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use systole_config::{Configuration, Severity, Witness};
+use systole_config::{Configuration, Severity, WitnessConfig};
 use systole_sys::wait;
-use systole_wire::{Keys, Session, Stamp};
+use systole_wire::{KeyRing, MessageStamp, WireSession};
 
 /// The number of attempts to reach a witness machine, and the timeout of each.
 const TRIES: u32 = 10;
@@ -31,11 +31,11 @@ const TRY: Duration = Duration::from_millis(200);
 #[derive(Debug, Args)]
 pub struct WitnessArgs {
     #[command(subcommand)]
-    command: Command,
+    command: WitnessCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+enum WitnessCommand {
     /// Check that the witness answers in time and, for a witness store, that it creates entries atomically
     Test,
     /// Set up this node's access to the witness: its directory, a restricted SSH key, or credentials
@@ -47,38 +47,39 @@ enum Command {
 impl WitnessArgs {
     /// Returns true for `systole witness serve`.
     pub fn serves(&self) -> bool {
-        matches!(self.command, Command::Serve)
+        matches!(self.command, WitnessCommand::Serve)
     }
 }
 
 /// Runs `systole witness`.
 pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
     let (tried, next) = match arguments.command {
-        Command::Serve => return crate::witness::run(paths),
-        Command::Setup => {
+        WitnessCommand::Serve => return crate::witness::run(paths),
+        WitnessCommand::Setup => {
             (set_up(paths), "Do the same on the peer. Then run on each node, one at a time: systole reload\n")
         }
-        Command::Test => {
-            (of_files(paths).and_then(|(witness, files)| test(&witness, &files.configuration, files.keys)), "")
-        }
+        WitnessCommand::Test => (
+            load_configuration(paths).and_then(|(witness, files)| test(&witness, &files.configuration, files.keys)),
+            "",
+        ),
     };
-    tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::tell(&format!("{said}\n{next}"), 0))
+    tried.map_or_else(|why| output::fail(exit::REFUSED, why), |said| output::print(&format!("{said}\n{next}"), 0))
 }
 
 /// Sets up and tests the witness, and returns a description of the result.
 pub fn set_up(paths: &Paths) -> Result<String> {
-    let (witness, Files { configuration, keys, .. }) = of_files(paths)?;
+    let (witness, LoadedConfig { configuration, keys, .. }) = load_configuration(paths)?;
     setup::run(&witness, &configuration)?;
     test(&witness, &configuration, keys)
 }
 
-fn of_files(paths: &Paths) -> Result<(Witness, Files)> {
-    if duties::are_of_this_machine(paths) {
+fn load_configuration(paths: &Paths) -> Result<(WitnessConfig, LoadedConfig)> {
+    if duties::is_witness_host(paths) {
         bail!(
             "this machine is the witness and only needs `systemctl enable --now systoled`; run this command on a node"
         );
     }
-    let Looked { found, files } = files::look(paths);
+    let LoadOutcome { found, files } = files::load(paths);
     found
         .iter()
         .filter(|found| found.severity == Severity::Error)
@@ -94,22 +95,22 @@ fn of_files(paths: &Paths) -> Result<(Witness, Files)> {
     }
 }
 
-fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<String> {
+fn test(witness: &WitnessConfig, configuration: &Configuration, keys: KeyRing) -> Result<String> {
     if let Ok(Some(dependence)) = block_on(async { Ok(witness_host::find(configuration, Vec::new()).await) }) {
         bail!(dependence);
     }
-    let (name, took) = match (witness, Place::of(configuration)) {
-        (Witness::Folder(folder), _) => {
+    let (name, took) = match (witness, WitnessEndpoint::of(configuration)) {
+        (WitnessConfig::Store(folder), _) => {
             (folder.to_string(), race_in(folder, configuration).map_err(anyhow::Error::from))
         }
         (_, Some(place)) => (place.name.to_string(), call(&place, configuration, keys)),
-        (Witness::Machine { name, .. }, None) => {
+        (WitnessConfig::Machine { name, .. }, None) => {
             return Err(anyhow!("no UDP port is configured for the witness {name}"));
         }
     };
     let took = took.map_err(|why| anyhow!("the witness {name} is not usable: {why}"))?;
     let ms = |time: Duration| span(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
-    let within = configuration.core.timing.witness_within();
+    let within = configuration.core.timing.witness_timeout();
     if took > within {
         return Err(anyhow!(
             "the witness {name} takes {} to answer, but this deadtime allows only {}; increase deadtime",
@@ -118,16 +119,19 @@ fn test(witness: &Witness, configuration: &Configuration, keys: Keys) -> Result<
         ));
     }
     // Inspect the file system only after the store has answered, because `statfs` blocks forever on a hung mount.
-    let more =
-        if let Witness::Folder(folder) = witness { of_folder(folder) } else { ", and accepts the key of this node" };
+    let more = if let WitnessConfig::Store(folder) = witness {
+        describe_store(folder)
+    } else {
+        ", and accepts the key of this node"
+    };
     Ok(format!("The witness {name} answers in {} (this deadtime allows {}){more}.", ms(took), ms(within)))
 }
 
-fn of_folder(folder: &systole_config::Folder) -> &'static str {
+fn describe_store(folder: &systole_config::StoreLocation) -> &'static str {
     // The magic numbers of ext2 to ext4, XFS, Btrfs, F2FS, tmpfs and overlayfs.
     const LOCAL: [u32; 6] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x0102_1994, 0x794c_7630];
     const FUSE: u32 = 0x6573_5546;
-    let systole_config::Folder::Dir { path } = folder else { return ", and creates entries atomically" };
+    let systole_config::StoreLocation::Dir { path } = folder else { return ", and creates entries atomically" };
     match rustix::fs::statfs(path).map(|fs| fs.f_type as u32) {
         Ok(kind) if LOCAL.contains(&kind) => {
             ", and creates entries atomically.\nIt is on a local disk, but both nodes must use the same \
@@ -142,8 +146,8 @@ fn of_folder(folder: &systole_config::Folder) -> &'static str {
 }
 
 /// Creates a client of the witness store. `asker` keeps the test entries of different clients distinct.
-fn client(folder: &systole_config::Folder, configuration: &Configuration, asker: &str) -> Folder {
-    Folder::new(folder, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
+fn client(folder: &systole_config::StoreLocation, configuration: &Configuration, asker: &str) -> WitnessClient {
+    WitnessClient::new(folder, &configuration.directory, &configuration.core.me, &configuration.core.nodes, asker)
 }
 
 fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
@@ -152,15 +156,15 @@ fn block_on<T>(work: impl Future<Output = Result<T, StoreError>>) -> Result<T, S
 }
 
 /// Checks that only one of two concurrent writes succeeds, and returns the duration of a write.
-fn race_in(folder: &systole_config::Folder, configuration: &Configuration) -> Result<Duration, StoreError> {
+fn race_in(folder: &systole_config::StoreLocation, configuration: &Configuration) -> Result<Duration, StoreError> {
     block_on(async { client(folder, configuration, "test").race(&mut client(folder, configuration, "rival")).await })
 }
 
-fn call(place: &Place, configuration: &Configuration, keys: Keys) -> Result<Duration> {
-    let (caller, me) = (place.open(&Fallback::Getent)?, &configuration.core.me);
-    let mut session = Session::new(keys, me, std::slice::from_ref(&place.name), draw_life());
-    let beat = systole_core::Witness::trial(me, configuration.core.timing.deadtime());
-    let stamp = Stamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
+fn call(place: &WitnessEndpoint, configuration: &Configuration, keys: KeyRing) -> Result<Duration> {
+    let (caller, me) = (place.open(&ResolverFallback::Getent)?, &configuration.core.me);
+    let mut session = WireSession::new(keys, me, std::slice::from_ref(&place.name), new_session_id());
+    let beat = systole_core::WitnessVoter::test_heartbeat(me, configuration.core.timing.deadtime());
+    let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
     for _ in 0..TRIES {
         let (written, begun) = (session.write(&beat, &stamp, None, false)?, Instant::now());
         caller.send(&written.datagram).map_err(|error| anyhow!("cannot send to {}: {error}", caller.peer()))?;

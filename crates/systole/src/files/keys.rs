@@ -3,8 +3,8 @@
 use crate::state::accepted;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use systole_config::{AuthKeys, FILE_MAX, Method, Protection, Severity, SourceFile, read_authkeys};
-use systole_wire::{Keys, KeysError};
+use systole_config::{AuthKeys, AuthMethod, FILE_MAX, KeySummary, Severity, SourceFile, read_authkeys};
+use systole_wire::{KeyRing, KeysError};
 
 /// Why an authkeys file cannot be used. No variant contains a secret.
 #[derive(Debug, thiserror::Error)]
@@ -21,9 +21,9 @@ pub enum KeyFileError {
 
 /// The keys of a running node.
 #[derive(Debug)]
-pub struct OfNode {
-    pub keys: Keys,
-    pub protection: Option<Protection>,
+pub struct NodeKeys {
+    pub keys: KeyRing,
+    pub protection: Option<KeySummary>,
     /// Set if the fallback copy for the next start could not be saved.
     pub unkept: Option<crate::state::SaveError>,
 }
@@ -32,19 +32,19 @@ pub struct OfNode {
 ///
 /// # Errors
 /// As [`of_file`].
-pub fn of_node(path: &Path, state_dir: &Path) -> Result<OfNode, KeyFileError> {
+pub fn of_node(path: &Path, state_dir: &Path) -> Result<NodeKeys, KeyFileError> {
     let file = source(path)?;
     let read = read(&file)?;
     let keys = wire_keys(&read).map_err(|error| KeyFileError::Unusable(path.to_owned(), error))?;
-    let unkept = accepted::keep_keys(state_dir, &file).err();
-    Ok(OfNode { keys, protection: read.protection(), unkept })
+    let unkept = accepted::save_keys(state_dir, &file).err();
+    Ok(NodeKeys { keys, protection: read.protection(), unkept })
 }
 
 /// Reads keys for decoding captures. The mode and owner of the file are not checked, because it does not run a node.
 ///
 /// # Errors
 /// Fails if the file is unreadable or invalid.
-pub fn of_file(path: &Path) -> Result<Keys, KeyFileError> {
+pub fn of_file(path: &Path) -> Result<KeyRing, KeyFileError> {
     wire_keys(&read(&SourceFile { mode: 0o600, uid: 0, ..source(path)? })?)
         .map_err(|error| KeyFileError::Unusable(path.to_owned(), error))
 }
@@ -80,15 +80,15 @@ fn read(file: &SourceFile) -> Result<AuthKeys, KeyFileError> {
 ///
 /// # Errors
 /// Fails if the set of keys is inconsistent.
-pub fn wire_keys(authkeys: &AuthKeys) -> Result<Keys, KeysError> {
-    let method = |m: Method| match m {
-        Method::Crc => systole_wire::Method::Crc,
-        Method::Md5 => systole_wire::Method::Md5,
-        Method::Sha1 => systole_wire::Method::Sha1,
-        Method::Sealed => systole_wire::Method::Sealed,
+pub fn wire_keys(authkeys: &AuthKeys) -> Result<KeyRing, KeysError> {
+    let method = |m: AuthMethod| match m {
+        AuthMethod::Crc => systole_wire::DigestMethod::Crc,
+        AuthMethod::Md5 => systole_wire::DigestMethod::Md5,
+        AuthMethod::Sha1 => systole_wire::DigestMethod::Sha1,
+        AuthMethod::Sealed => systole_wire::DigestMethod::Sealed,
     };
     let keys = authkeys.keys.iter().map(|k| (k.index, method(k.method), k.secret().to_vec()));
-    let keys = Keys::new(authkeys.active, keys);
+    let keys = KeyRing::new(authkeys.active, keys);
     let keys = authkeys.accept.iter().fold(keys, |keys, index| keys?.accept(*index));
     authkeys.next.iter().fold(keys, |keys, index| keys?.change_to(*index))
 }

@@ -5,7 +5,7 @@ use crate::bridge::ToHeart;
 use crate::protocol::ProbeMessage;
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{Body, GroupId, NodeName, Settings};
+use systole_core::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The request number that marks `Lines` as unsolicited. No request uses it.
@@ -15,11 +15,11 @@ const AGAIN: Duration = Duration::from_secs(1);
 
 /// An unsolicited message to a peer's hands process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Aside {
+pub enum PeerMessage {
     /// The number of the newest entry in the history of the sender.
     Newest(u64),
     /// The digests of the topics for which the sender has delivered a notification.
-    Told(Vec<u32>),
+    Notified(Vec<u32>),
     /// The sender has broadcast an ARP request, and asks whether it arrived.
     ArpRequested {
         number: u32,
@@ -45,104 +45,110 @@ pub enum Aside {
     Probe(Vec<ProbeMessage>),
 }
 
-impl Aside {
+impl PeerMessage {
     /// Encodes the message.
-    pub fn body(&self) -> Body {
+    pub fn body(&self) -> MessageBody {
         let text = match self {
-            Aside::Newest(number) => number.to_string(),
-            Aside::Told(all) => all.iter().fold("told".to_owned(), |text, one| format!("{text} {one:08x}")),
-            Aside::ArpRequested { number, sender, target } => format!("arp-requested {number} {sender} {target}"),
-            Aside::ArpSeen { number, seen } => format!("arp-seen {number} {seen}"),
-            Aside::Paused(ms) => format!("paused {ms}"),
-            Aside::Died => "died".to_owned(),
-            Aside::SplitBrain { group, at_ms } => format!("split-brain {} {at_ms}", group.0),
-            Aside::Cleanup(Some(group)) => format!("cleanup {}", group.0),
-            Aside::Cleanup(None) => "cleanup".to_owned(),
-            Aside::Probe(all) => format!("probe {}", serde_json::to_string(all).unwrap_or_default()),
+            PeerMessage::Newest(number) => number.to_string(),
+            PeerMessage::Notified(all) => all.iter().fold("told".to_owned(), |text, one| format!("{text} {one:08x}")),
+            PeerMessage::ArpRequested { number, sender, target } => format!("arp-requested {number} {sender} {target}"),
+            PeerMessage::ArpSeen { number, seen } => format!("arp-seen {number} {seen}"),
+            PeerMessage::Paused(ms) => format!("paused {ms}"),
+            PeerMessage::Died => "died".to_owned(),
+            PeerMessage::SplitBrain { group, at_ms } => format!("split-brain {} {at_ms}", group.0),
+            PeerMessage::Cleanup(Some(group)) => format!("cleanup {}", group.0),
+            PeerMessage::Cleanup(None) => "cleanup".to_owned(),
+            PeerMessage::Probe(all) => format!("probe {}", serde_json::to_string(all).unwrap_or_default()),
         };
-        Body::Lines { number: UNASKED, part: 0, parts: 1, text }
+        MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text }
     }
 
     /// Parses a message. Returns `None` if it is unknown or not an unsolicited message.
-    pub fn of(body: &Body) -> Option<Aside> {
-        let Body::Lines { number: UNASKED, text, .. } = body else { return None };
+    pub fn of(body: &MessageBody) -> Option<PeerMessage> {
+        let MessageBody::Lines { number: UNASKED, text, .. } = body else { return None };
         if let Some(all) = text.strip_prefix("told ") {
             let all = all.split(' ').map(|one| u32::from_str_radix(one, 16).ok());
-            return all.collect::<Option<_>>().map(Aside::Told);
+            return all.collect::<Option<_>>().map(PeerMessage::Notified);
         }
         if let Some(json) = text.strip_prefix("probe ") {
-            return serde_json::from_str(json).ok().map(Aside::Probe);
+            return serde_json::from_str(json).ok().map(PeerMessage::Probe);
         }
         Some(match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["arp-requested", number, addresses] => {
                 let (sender, target) = addresses.split_once(' ')?;
-                Aside::ArpRequested {
+                PeerMessage::ArpRequested {
                     number: number.parse().ok()?,
                     sender: sender.parse().ok()?,
                     target: target.parse().ok()?,
                 }
             }
-            ["arp-seen", number, seen] => Aside::ArpSeen { number: number.parse().ok()?, seen: seen.parse().ok()? },
-            ["paused", ms] => Aside::Paused(ms.parse().ok()?),
-            ["died"] => Aside::Died,
-            ["split-brain", group, at_ms] => {
-                Aside::SplitBrain { group: GroupId(group.parse().ok()?), at_ms: at_ms.parse().ok()? }
+            ["arp-seen", number, seen] => {
+                PeerMessage::ArpSeen { number: number.parse().ok()?, seen: seen.parse().ok()? }
             }
-            ["cleanup", group] => Aside::Cleanup(Some(GroupId(group.parse().ok()?))),
-            ["cleanup"] => Aside::Cleanup(None),
-            _ => Aside::Newest(text.parse().ok()?),
+            ["paused", ms] => PeerMessage::Paused(ms.parse().ok()?),
+            ["died"] => PeerMessage::Died,
+            ["split-brain", group, at_ms] => {
+                PeerMessage::SplitBrain { group: GroupId(group.parse().ok()?), at_ms: at_ms.parse().ok()? }
+            }
+            ["cleanup", group] => PeerMessage::Cleanup(Some(GroupId(group.parse().ok()?))),
+            ["cleanup"] => PeerMessage::Cleanup(None),
+            _ => PeerMessage::Newest(text.parse().ok()?),
         })
     }
 }
 
 /// Sends messages to the hands processes of the peers.
 #[derive(Debug, Clone)]
-pub struct Others {
+pub struct PeerSender {
     pub nodes: Vec<NodeName>,
     pub to_heart: UnboundedSender<ToHeart>,
 }
 
-impl Others {
+impl PeerSender {
     /// Creates a sender for all configured peers.
-    pub fn of(core: &Settings, to_heart: UnboundedSender<ToHeart>) -> Others {
-        Others { nodes: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(), to_heart }
+    pub fn of(core: &ClusterSettings, to_heart: UnboundedSender<ToHeart>) -> PeerSender {
+        PeerSender { nodes: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(), to_heart }
     }
 
     /// Sends a message to every peer. Does nothing once the heart process has exited.
-    pub fn hear(&self, aside: &Aside) {
+    pub fn send(&self, aside: &PeerMessage) {
         for to in &self.nodes {
             let _ = self.to_heart.send(ToHeart::Lines { to: to.clone(), body: aside.body() });
         }
     }
 
     /// Sends a message to every peer, and repeats it after a short delay.
-    pub fn hear_twice(&self, aside: Aside) {
+    pub fn send_twice(&self, aside: PeerMessage) {
         let others = self.clone();
         tokio::spawn(async move {
-            others.hear(&aside);
+            others.send(&aside);
             tokio::time::sleep(AGAIN).await;
-            others.hear(&aside);
+            others.send(&aside);
         });
     }
 }
 
 #[cfg(test)]
 #[test]
-fn each_word_is_understood_and_others_are_passed_over() {
+fn messages_round_trip_and_unknown_ones_are_ignored() {
     for aside in [
-        Aside::Newest(17),
-        Aside::Told(vec![1, u32::MAX]),
-        Aside::ArpRequested { number: 3, sender: [192, 0, 2, 2].into(), target: [192, 0, 2, 80].into() },
-        Aside::ArpSeen { number: 3, seen: false },
-        Aside::Paused(1500),
-        Aside::Died,
-        Aside::SplitBrain { group: GroupId(7), at_ms: 1_795_368_774_000 },
-        Aside::Cleanup(None),
-        Aside::Probe(vec![ProbeMessage::Ports { ip: [10, 0, 0, 1].into(), run: u64::MAX, ports: [80, 443].into() }]),
-        Aside::Cleanup(Some(GroupId(7))),
+        PeerMessage::Newest(17),
+        PeerMessage::Notified(vec![1, u32::MAX]),
+        PeerMessage::ArpRequested { number: 3, sender: [192, 0, 2, 2].into(), target: [192, 0, 2, 80].into() },
+        PeerMessage::ArpSeen { number: 3, seen: false },
+        PeerMessage::Paused(1500),
+        PeerMessage::Died,
+        PeerMessage::SplitBrain { group: GroupId(7), at_ms: 1_795_368_774_000 },
+        PeerMessage::Cleanup(None),
+        PeerMessage::Probe(vec![ProbeMessage::Ports {
+            ip: [10, 0, 0, 1].into(),
+            run: u64::MAX,
+            ports: [80, 443].into(),
+        }]),
+        PeerMessage::Cleanup(Some(GroupId(7))),
     ] {
-        assert_eq!(Aside::of(&aside.body()), Some(aside));
+        assert_eq!(PeerMessage::of(&aside.body()), Some(aside));
     }
-    let later = Body::Lines { number: UNASKED, part: 0, parts: 1, text: "a later word".into() };
-    assert_eq!(Aside::of(&later), None);
+    let later = MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text: "a later word".into() };
+    assert_eq!(PeerMessage::of(&later), None);
 }

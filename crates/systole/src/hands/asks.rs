@@ -2,41 +2,41 @@
 
 use std::collections::BTreeMap;
 use std::time::Instant;
-use systole_core::{Answer, Ask, AskId, Status};
+use systole_core::{ClusterRequest, ClusterResponse, ClusterStatus, RequestId};
 use tokio::sync::{oneshot, watch};
 
 /// A request for the main loop.
 #[derive(Debug)]
-pub struct Request {
-    pub ask: Ask,
+pub struct HeartRequest {
+    pub ask: ClusterRequest,
     /// The requester, for the log.
     pub who: String,
-    pub reply: oneshot::Sender<Answer>,
+    pub reply: oneshot::Sender<ClusterResponse>,
 }
 
 /// The last status from the heart process, and when it arrived.
-pub type Known = Option<(Instant, Box<Status>)>;
+pub type CachedStatus = Option<(Instant, Box<ClusterStatus>)>;
 
 /// The limit on pending actions: one per connection, plus some whose client has disconnected.
-const ACTS: usize = 128;
+const ACTIONS_MAX: usize = 128;
 
 /// The pending requests. Concurrent status requests share one response, so that they do not pile up if the heart
 /// process hangs.
 #[derive(Debug)]
-pub struct Asks {
+pub struct PendingRequests {
     next: u64,
-    status: Option<AskId>,
-    status_waiters: Vec<oneshot::Sender<Answer>>,
-    acts: BTreeMap<AskId, oneshot::Sender<Answer>>,
+    status: Option<RequestId>,
+    status_waiters: Vec<oneshot::Sender<ClusterResponse>>,
+    acts: BTreeMap<RequestId, oneshot::Sender<ClusterResponse>>,
     /// Text to append to a response, describing what the hands process did for the request.
-    additions: BTreeMap<AskId, Vec<&'static str>>,
-    known: watch::Sender<Known>,
+    additions: BTreeMap<RequestId, Vec<&'static str>>,
+    known: watch::Sender<CachedStatus>,
 }
 
-impl Asks {
+impl PendingRequests {
     /// Creates the tracker. Request ids start with `pid`, so that responses to a previous hands process cannot match.
-    pub fn new(pid: u32, known: watch::Sender<Known>) -> Asks {
-        Asks {
+    pub fn new(pid: u32, known: watch::Sender<CachedStatus>) -> PendingRequests {
+        PendingRequests {
             next: u64::from(pid) << 32 | 1,
             status: None,
             status_waiters: Vec::new(),
@@ -47,9 +47,9 @@ impl Asks {
     }
 
     /// Registers a request. Returns what to send to the heart process, if anything.
-    pub fn take(&mut self, request: Request) -> Option<(AskId, Ask)> {
-        let Request { ask, reply, .. } = request;
-        if ask == Ask::Status {
+    pub fn take(&mut self, request: HeartRequest) -> Option<(RequestId, ClusterRequest)> {
+        let HeartRequest { ask, reply, .. } = request;
+        if ask == ClusterRequest::Status {
             self.status_waiters.retain(|waiter| !waiter.is_closed());
             self.status_waiters.push(reply);
             if self.status.is_some() {
@@ -59,10 +59,10 @@ impl Asks {
             self.status = Some(id);
             return Some((id, ask));
         }
-        if self.acts.len() >= ACTS {
-            let why = format!("systoled is overloaded: {ACTS} requests are already waiting; try again later");
+        if self.acts.len() >= ACTIONS_MAX {
+            let why = format!("systoled is overloaded: {ACTIONS_MAX} requests are already waiting; try again later");
             // The client may have disconnected.
-            let _ = reply.send(Answer::Refused { why });
+            let _ = reply.send(ClusterResponse::Refused { why });
             return None;
         }
         let id = self.number();
@@ -71,18 +71,18 @@ impl Asks {
     }
 
     /// Appends `text` to the response, if the action succeeds.
-    pub fn add_to_answer(&mut self, id: AskId, text: &'static str) {
+    pub fn add_to_answer(&mut self, id: RequestId, text: &'static str) {
         self.additions.entry(id).or_default().push(text);
     }
 
     /// Passes a response to the waiting callers. Returns false if the id is unknown.
-    pub fn answered(&mut self, id: AskId, mut answer: Answer) -> bool {
-        if let (Some(addition), Answer::Done { said }) = (self.additions.remove(&id), &mut answer) {
+    pub fn answered(&mut self, id: RequestId, mut answer: ClusterResponse) -> bool {
+        if let (Some(addition), ClusterResponse::Done { said }) = (self.additions.remove(&id), &mut answer) {
             *said = format!("{said}; {}", addition.join("; "));
         }
         if self.status == Some(id) {
             self.status = None;
-            if let Answer::Status(status) = &answer {
+            if let ClusterResponse::Status(status) = &answer {
                 self.known.send_replace(Some((Instant::now(), status.clone())));
             }
             for waiter in self.status_waiters.drain(..) {
@@ -104,12 +104,12 @@ impl Asks {
         self.status = None;
         let waiters = self.status_waiters.drain(..).chain(std::mem::take(&mut self.acts).into_values());
         for waiter in waiters {
-            let _ = waiter.send(Answer::Refused { why: why.to_owned() });
+            let _ = waiter.send(ClusterResponse::Refused { why: why.to_owned() });
         }
     }
 
-    fn number(&mut self) -> AskId {
-        let id = AskId(self.next);
+    fn number(&mut self) -> RequestId {
+        let id = RequestId(self.next);
         self.next += 1;
         id
     }

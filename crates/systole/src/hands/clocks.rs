@@ -1,8 +1,8 @@
 //! Detects clock skew between nodes. Failover does not depend on the wall clock, but the sessions, certificates and
 //! timers of a service do.
 
-use super::comparing::Comparing;
-use super::work::Report;
+use super::comparing::PeerExchange;
+use super::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
 use crate::time::span;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const SOON: Duration = Duration::from_secs(60);
 const LATER: Duration = Duration::from_secs(300);
 
 /// Compares the clocks periodically. Heartbeat and earlier versions do not respond, and cause no finding.
-pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) {
+pub async fn watch(comparing: Arc<PeerExchange>, reports: UnboundedSender<TaskReport>) {
     let mut pause = SOON;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, LATER)).await;
@@ -25,7 +25,7 @@ pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) 
             let asked = wall_ms();
             let Some(theirs) = comparing.clock(node).await else { continue };
             let Some(report) = judge(node, asked, theirs, wall_ms()) else { continue };
-            if matches!(report, Report::Found(_)) {
+            if matches!(report, TaskReport::Found(_)) {
                 pause = SOON;
             }
             let _ = reports.send(report);
@@ -35,11 +35,11 @@ pub async fn watch(comparing: Arc<Comparing>, reports: UnboundedSender<Report>) 
 
 /// Evaluates a peer's time. A correct clock reads between our request and its response, however long either node
 /// stalled.
-fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Report> {
+fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<TaskReport> {
     let (off, way) = (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
     let about = FindingKind::Clock.of(node);
     match off.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
-        0..4 => Some(Report::Mended(about)),
+        0..4 => Some(TaskReport::Resolved(about)),
         // Kerberos usually tolerates five minutes. The hysteresis keeps a clock near that limit from flapping.
         4 => None,
         minutes => {
@@ -48,7 +48,7 @@ fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Repo
                  both nodes: timedatectl set-ntp true",
                 span(minutes * MINUTE_MS)
             );
-            Some(Report::Found(Finding::new(about, text)))
+            Some(TaskReport::Found(Finding::new(about, text)))
         }
     }
 }
@@ -66,7 +66,7 @@ fn an_hour_is_told_and_a_slow_answer_is_not() {
         (now + hour, now + 2 * hour, "resolved"),
     ] {
         let said = match judge(&beta, now, theirs, answered) {
-            Some(Report::Mended(_)) => "resolved".to_owned(),
+            Some(TaskReport::Resolved(_)) => "resolved".to_owned(),
             other => format!("{other:?}"),
         };
         assert!(said.contains(expected), "{said}");

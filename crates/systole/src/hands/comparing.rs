@@ -3,9 +3,9 @@
 //! Texts travel in parts over the heartbeat links, and lost parts are requested again (decisions/0020).
 
 use crate::bridge::ToHeart;
-use crate::hands::history::History;
-use crate::protocol::{Compared, OfNode as Told, StoryOf};
-use crate::seldom::Window;
+use crate::hands::history::EventHistory;
+use crate::protocol::{ConfigComparison, NodeConfigLines as Told, NodeHistory};
+use crate::seldom::SlidingWindow;
 use std::collections::hash_map::RandomState;
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher as _;
@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use systole_config::{Configuration, common_lines, former_common_lines};
 use systole_core::status::NodeStatus;
-use systole_core::{Body, NodeName, NodeState};
+use systole_core::{MessageBody, NodeName, NodeState};
 use systole_sys::wait::wall_ms;
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::UnboundedSender;
@@ -36,7 +36,7 @@ const HISTORY: u16 = 0x8000;
 /// The part that holds the wall clock, in milliseconds since 1970.
 const CLOCK: u16 = HISTORY - 1;
 /// The number of history snapshots kept for transfers. A request for an evicted one gets the current history.
-const TELLING: usize = 4;
+const SNAPSHOTS_MAX: usize = 4;
 /// The most answers that wait to be collected.
 const WAITING: usize = 16;
 
@@ -63,33 +63,37 @@ struct FormerLines {
 
 /// The client and the server side of the exchange.
 #[derive(Debug)]
-pub struct Comparing {
+pub struct PeerExchange {
     me: NodeName,
     others: Vec<NodeName>,
     lines: Vec<String>,
     /// The serialised lines, split into parts.
     parts: Vec<String>,
     former: Option<FormerLines>,
-    history: Arc<History>,
+    history: Arc<EventHistory>,
     /// History snapshots by request number, because the history may grow during a transfer.
     telling: Mutex<VecDeque<(u64, Vec<String>)>>,
     to_heart: UnboundedSender<ToHeart>,
-    answers: broadcast::Sender<(NodeName, Body)>,
-    answered: Mutex<Window>,
+    answers: broadcast::Sender<(NodeName, MessageBody)>,
+    answered: Mutex<SlidingWindow>,
     /// Serialises our own requests.
     asking: tokio::sync::Mutex<()>,
 }
 
-impl Comparing {
+impl PeerExchange {
     /// Prepares this node's configuration lines for the exchange.
-    pub fn new(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>, history: Arc<History>) -> Comparing {
+    pub fn new(
+        configuration: &Configuration,
+        to_heart: UnboundedSender<ToHeart>,
+        history: Arc<EventHistory>,
+    ) -> PeerExchange {
         let lines = common_lines(configuration);
         let core = &configuration.core;
         let parts_of = |lines: &[String]| {
             parts(&serde_json::to_string(lines).unwrap_or_default()).unwrap_or_else(parts_of_too_many)
         };
         let former = core.former.zip(former_common_lines(configuration));
-        Comparing {
+        PeerExchange {
             former: former.map(|(former, lines)| FormerLines {
                 digest: former.digest,
                 parts: parts_of(&lines),
@@ -125,12 +129,12 @@ impl Comparing {
     }
 
     /// Handles a message from a peer, which the heart process has authenticated.
-    pub fn heard(&self, from: NodeName, body: Body) {
+    pub fn receive(&self, from: NodeName, body: MessageBody) {
         match body {
-            Body::AskLines { number, part: CLOCK } if self.may_answer() => {
-                self.say(from, Body::Lines { number, part: CLOCK, parts: 1, text: wall_ms().to_string() });
+            MessageBody::AskLines { number, part: CLOCK } if self.may_answer() => {
+                self.send(from, MessageBody::Lines { number, part: CLOCK, parts: 1, text: wall_ms().to_string() });
             }
-            Body::AskLines { number, part } if self.may_answer() => {
+            MessageBody::AskLines { number, part } if self.may_answer() => {
                 let former = self.former.as_ref().filter(|former| former.in_use.load(Ordering::Relaxed));
                 let own = former.map_or(&self.parts, |former| &former.parts);
                 let told = part.checked_sub(HISTORY).map_or_else(
@@ -138,11 +142,11 @@ impl Comparing {
                     |part| self.of_history(number, part),
                 );
                 let Some((Ok(parts), text)) = told.map(|(count, text)| (u16::try_from(count), text)) else { return };
-                self.say(from, Body::Lines { number, part, parts, text });
+                self.send(from, MessageBody::Lines { number, part, parts, text });
             }
-            _ if self.history.heard(&from, &body) => {}
+            _ if self.history.receive(&from, &body) => {}
             // Sending fails if no request is waiting.
-            Body::Lines { .. } => drop(self.answers.send((from, body))),
+            MessageBody::Lines { .. } => drop(self.answers.send((from, body))),
             _ => {}
         }
     }
@@ -150,8 +154,8 @@ impl Comparing {
     fn of_history(&self, number: u64, part: u16) -> Option<(usize, String)> {
         let mut telling = self.telling.lock().unwrap_or_else(PoisonError::into_inner);
         if !telling.iter().any(|(known, _)| *known == number) {
-            telling.truncate(TELLING - 1);
-            telling.push_front((number, parts(&serde_json::to_string(&self.history.story()).ok()?)?));
+            telling.truncate(SNAPSHOTS_MAX - 1);
+            telling.push_front((number, parts(&serde_json::to_string(&self.history.recent_entries()).ok()?)?));
         }
         let (_, parts) = telling.iter().find(|(known, _)| *known == number)?;
         Some((parts.len(), parts.get(usize::from(part))?.clone()))
@@ -161,7 +165,7 @@ impl Comparing {
         self.answered.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now(), ANSWERS)
     }
 
-    fn say(&self, to: NodeName, body: Body) {
+    fn send(&self, to: NodeName, body: MessageBody) {
         // The inbox detects a dead heart process.
         let _ = self.to_heart.send(ToHeart::Lines { to, body });
     }
@@ -177,36 +181,36 @@ impl Comparing {
     }
 
     /// Fetches the configuration lines of each peer in turn.
-    pub async fn ask_all(&self) -> Compared {
+    pub async fn fetch_configurations(&self) -> ConfigComparison {
         let _alone = self.asking.lock().await;
         let mut nodes = BTreeMap::from([(self.me.clone(), Told::Lines(self.lines.clone()))]);
         for node in &self.others {
-            let told = self.ask(node, 0).await.and_then(|(text, _)| understood(node, &text));
+            let told = self.fetch(node, 0).await.and_then(|(text, _)| parse_response(node, &text));
             let told = told.map_or_else(
                 |why| Told::Unknown { why: why.to_string() },
                 |lines| Told::Lines(self.as_read_here(lines)),
             );
             nodes.insert(node.clone(), told);
         }
-        Compared { me: self.me.clone(), nodes }
+        ConfigComparison { me: self.me.clone(), nodes }
     }
 
     /// Fetches the histories of all nodes. Skips peers that cannot respond according to `status`.
-    pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, StoryOf> {
+    pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, NodeHistory> {
         let _alone = self.asking.lock().await;
-        let mut nodes = BTreeMap::from([(self.me.clone(), StoryOf::of(self.history.story(), wall_ms()))]);
+        let mut nodes = BTreeMap::from([(self.me.clone(), NodeHistory::of(self.history.recent_entries(), wall_ms()))]);
         for node in &self.others {
             if let Some(why) = status.iter().find(|known| known.name == *node).and_then(cannot_answer) {
-                nodes.insert(node.clone(), StoryOf::Unknown { why: format!("{node} {why}") });
+                nodes.insert(node.clone(), NodeHistory::Unknown { why: format!("{node} {why}") });
                 continue;
             }
-            let told = self.ask(node, HISTORY).await;
-            let told = match told.and_then(|(text, at_ms)| Ok((understood(node, &text)?, at_ms))) {
-                Ok((story, at_ms)) => StoryOf::of(story, at_ms),
+            let told = self.fetch(node, HISTORY).await;
+            let told = match told.and_then(|(text, at_ms)| Ok((parse_response(node, &text)?, at_ms))) {
+                Ok((story, at_ms)) => NodeHistory::of(story, at_ms),
                 Err(_) if self.part(node, RandomState::new().hash_one(0_u8), 0).await.is_ok() => {
-                    StoryOf::Unknown { why: format!("{node} runs an earlier version, which keeps no history") }
+                    NodeHistory::Unknown { why: format!("{node} runs an earlier version, which keeps no history") }
                 }
-                Err(why) => StoryOf::Unknown { why: why.to_string() },
+                Err(why) => NodeHistory::Unknown { why: why.to_string() },
             };
             nodes.insert(node.clone(), told);
         }
@@ -215,7 +219,7 @@ impl Comparing {
 
     /// Fetches the text whose parts start at number `first`. Also returns the local time at which the first part
     /// arrived.
-    async fn ask(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
+    async fn fetch(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
         // A random number keeps replayed responses from matching.
         let number = RandomState::new().hash_one(0_u8);
         let (mut text, mut count, mut at_ms) = (String::new(), 1, 0);
@@ -239,11 +243,11 @@ impl Comparing {
     async fn part(&self, node: &NodeName, number: u64, part: u16) -> Result<(u16, String), FetchError> {
         let mut answers = self.answers.subscribe();
         for _ in 0..TIMES {
-            self.say(node.clone(), Body::AskLines { number, part });
+            self.send(node.clone(), MessageBody::AskLines { number, part });
             let answer = timeout(WITHIN, async {
                 loop {
                     match answers.recv().await {
-                        Ok((from, Body::Lines { number: n, part: p, parts, text }))
+                        Ok((from, MessageBody::Lines { number: n, part: p, parts, text }))
                             if from == *node && n == number && p == part =>
                         {
                             return Some((parts, text));
@@ -270,7 +274,7 @@ fn cannot_answer(node: &NodeStatus) -> Option<&'static str> {
     }
 }
 
-fn understood<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, FetchError> {
+fn parse_response<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, FetchError> {
     serde_json::from_slice(text.as_bytes()).map_err(|_| FetchError::Malformed(node.clone()))
 }
 

@@ -5,27 +5,27 @@ mod connection;
 #[cfg(test)]
 mod tests;
 
-use super::asks::{Known, Request};
-use super::comparing::Comparing;
-use super::decisions::Decisions;
-use super::fence::Tested;
-use super::found::Picture;
-use super::keys::Proves;
-use super::notices::Ways;
-use super::page::Serving;
+use super::asks::{CachedStatus, HeartRequest};
+use super::comparing::PeerExchange;
+use super::decisions::DecisionLog;
+use super::fence::FenceHealth;
+use super::found::OpenFindings;
+use super::keys::KeyReloader;
+use super::notices::Recipients;
+use super::page::StatusPageUnit;
 use super::readiness::Readiness;
-use super::work::Report;
-use crate::bridge::Level;
-use crate::protocol::Reply;
+use super::work::TaskReport;
+use crate::bridge::LogLevel;
+use crate::protocol::ControlReply;
 use crate::protocol::{Finding, FindingKind};
 use crate::socket::{self, READERS};
-use connection::Desk;
+use connection::ConnectionContext;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use systole_core::level::Safeguards;
-use systole_core::{Answer, NodeName};
+use systole_core::{ClusterResponse, NodeName};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
@@ -38,18 +38,18 @@ const AGAIN: Duration = Duration::from_secs(5);
 
 /// The state of the hands process that responses draw on.
 #[derive(Debug, Clone)]
-pub struct Beside {
+pub struct ControlContext {
     /// How heartbeats are authenticated.
-    pub proves: Option<Arc<Proves>>,
-    pub found: watch::Receiver<Picture>,
-    pub fences: Tested,
+    pub proves: Option<Arc<KeyReloader>>,
+    pub found: watch::Receiver<OpenFindings>,
+    pub fences: FenceHealth,
     pub readiness: Option<Readiness>,
     /// For `systole diff`.
-    pub comparing: Option<Arc<Comparing>>,
+    pub comparing: Option<Arc<PeerExchange>>,
     /// For `systole drill`.
-    pub ways: Option<Ways>,
+    pub ways: Option<Recipients>,
     /// For `systole why`.
-    pub decisions: Option<Arc<Decisions>>,
+    pub decisions: Option<Arc<DecisionLog>>,
     /// For the protection level.
     pub safeguards: Option<Arc<Safeguards>>,
     /// Maps each name that users may type for a group to its key.
@@ -61,15 +61,15 @@ pub struct Beside {
     /// All nodes, for expanding short names.
     pub nodes: Arc<[NodeName]>,
     /// The status page, whose token is reloaded together with the keys.
-    pub page: Option<Arc<Serving>>,
+    pub page: Option<Arc<StatusPageUnit>>,
 }
 
-impl Beside {
-    fn nothing() -> Beside {
-        Beside {
+impl ControlContext {
+    fn empty() -> ControlContext {
+        ControlContext {
             proves: None,
-            found: watch::Sender::new(Picture::default()).subscribe(),
-            fences: Tested::default(),
+            found: watch::Sender::new(OpenFindings::default()).subscribe(),
+            fences: FenceHealth::default(),
             readiness: None,
             comparing: None,
             ways: None,
@@ -92,10 +92,10 @@ pub fn path(run_dir: &Path) -> PathBuf {
 /// Serves until dropped. If the socket cannot be opened, reports that and retries while the node keeps running.
 pub async fn serve(
     run_dir: PathBuf,
-    requests: Sender<Request>,
-    known: watch::Receiver<Known>,
-    notes: UnboundedSender<Report>,
-    beside: Beside,
+    requests: Sender<HeartRequest>,
+    known: watch::Receiver<CachedStatus>,
+    notes: UnboundedSender<TaskReport>,
+    beside: ControlContext,
 ) {
     let about = FindingKind::ControlSocket;
     let listener = loop {
@@ -103,16 +103,16 @@ pub async fn serve(
             Ok(listener) => break listener,
             Err(error) => {
                 let text = format!("Cannot open the control socket, so `systole status` will not work: {error}");
-                let _ = notes.send(Report::Found(Finding::new(about, text)));
+                let _ = notes.send(TaskReport::Found(Finding::new(about, text)));
             }
         }
         tokio::time::sleep(AGAIN).await;
     };
-    let _ = notes.send(Report::Mended(about.into()));
-    accept(listener, Desk::new(requests, known).with(beside), notes).await;
+    let _ = notes.send(TaskReport::Resolved(about.into()));
+    accept(listener, ConnectionContext::new(requests, known).with(beside), notes).await;
 }
 
-async fn accept(listener: UnixListener, desk: Desk, notes: UnboundedSender<Report>) {
+async fn accept(listener: UnixListener, desk: ConnectionContext, notes: UnboundedSender<TaskReport>) {
     let places = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         match listener.accept().await {
@@ -125,11 +125,11 @@ async fn accept(listener: UnixListener, desk: Desk, notes: UnboundedSender<Repor
                         drop(place);
                     });
                 }
-                Err(_) => turn_away(stream).await,
+                Err(_) => reject(stream).await,
             },
             Err(error) => {
                 let text = format!("Cannot accept a connection on the control socket: {error}");
-                let _ = notes.send(Report::Note { level: Level::Warn, text });
+                let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
                 // Out of file descriptors, most likely: do not spin.
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
@@ -137,9 +137,9 @@ async fn accept(listener: UnixListener, desk: Desk, notes: UnboundedSender<Repor
     }
 }
 
-async fn turn_away(mut stream: UnixStream) {
+async fn reject(mut stream: UnixStream) {
     let why = format!("the control socket already has {CONNECTIONS} connections; close some and try again");
-    let reply = Reply { age_ms: 0, answer: Answer::Refused { why } };
+    let reply = ControlReply { age_ms: 0, answer: ClusterResponse::Refused { why } };
     if let Ok(mut line) = serde_json::to_vec(&reply) {
         line.push(b'\n');
         // A new socket has buffer space for this line. Otherwise the client just sees the connection close.

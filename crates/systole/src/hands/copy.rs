@@ -5,24 +5,24 @@ mod answer;
 mod course;
 pub mod verbs;
 
-use super::agent::process::Turn;
+use super::agent::process::ProcessLock;
 use super::task::{Locked, Task};
-use super::work::Report;
-use course::Course;
+use super::work::TaskReport;
+use course::ReplicaLoop;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use systole_config::{Configuration, Group};
-use systole_core::right::Steer;
+use systole_config::{Configuration, ResourceGroup};
+use systole_core::right::ReplicaInstruction;
 use tokio::sync::mpsc::UnboundedSender;
-use verbs::Verbs;
+use verbs::ReplicaScript;
 
 /// The replicas of one group. Clones share their state.
 #[derive(Debug, Clone)]
-pub struct Copies(Locked<Inner>);
+pub struct GroupReplicas(Locked<ReplicasInner>);
 
 #[derive(Debug)]
-struct Inner {
-    course: Course,
+struct ReplicasInner {
+    course: ReplicaLoop,
     /// True once the core has requested a role. No verb runs before that.
     steered: bool,
     /// The number of starts and stops in progress. No other verb runs concurrently with them.
@@ -32,46 +32,50 @@ struct Inner {
 
 /// A handle to one replica, for the agent that starts and stops it.
 #[derive(Debug)]
-pub struct Half {
-    copies: Copies,
+pub struct ReplicaHandle {
+    copies: GroupReplicas,
     place: usize,
 }
 
 /// Suspends all other verbs until it is dropped.
-pub struct Busy<'a>(&'a Half);
+pub struct VerbGuard<'a>(&'a ReplicaHandle);
 
-impl Copies {
+impl GroupReplicas {
     /// Returns `None` if the group has no replica.
-    pub fn of(group: &Group, configuration: &Configuration, reports: &UnboundedSender<Report>) -> Option<Copies> {
-        let scripts: Vec<_> = Verbs::of(group, configuration).map(|verbs| (verbs, false)).collect();
+    pub fn of(
+        group: &ResourceGroup,
+        configuration: &Configuration,
+        reports: &UnboundedSender<TaskReport>,
+    ) -> Option<GroupReplicas> {
+        let scripts: Vec<_> = ReplicaScript::of(group, configuration).map(|verbs| (verbs, false)).collect();
         if scripts.is_empty() {
             return None;
         }
         let label =
             systole_config::labels(&configuration.groups).remove(&group.key).unwrap_or_else(|| group.key.clone());
-        let (turn, reports, key) = (Turn::default(), reports.clone(), group.key.clone());
-        let course = Course {
+        let (turn, reports, key) = (ProcessLock::default(), reports.clone(), group.key.clone());
+        let course = ReplicaLoop {
             group: group.id,
             key,
             label,
             scripts,
-            steer: Steer::default(),
+            steer: ReplicaInstruction::default(),
             turn,
             verb_failed: Arc::default(),
             aside: Locked::new(BTreeSet::new()),
             reports,
         };
-        Some(Copies(Locked::new(Inner { course, steered: false, busy: 0, task: None })))
+        Some(GroupReplicas(Locked::new(ReplicasInner { course, steered: false, busy: 0, task: None })))
     }
 
     /// Returns the handle for a resource, named as in haresources.
-    pub fn half(&self, word: &str) -> Option<Half> {
+    pub fn handle(&self, word: &str) -> Option<ReplicaHandle> {
         let place = self.0.lock().course.scripts.iter().position(|(verbs, _)| verbs.word == word)?;
-        Some(Half { copies: self.clone(), place })
+        Some(ReplicaHandle { copies: self.clone(), place })
     }
 
     /// Applies the role that the core requests.
-    pub fn steer(&self, steer: Steer) {
+    pub fn steer(&self, steer: ReplicaInstruction) {
         {
             let inner = &mut *self.0.lock();
             // Only `keep_primary` has changed, which must not interrupt a verb.
@@ -84,23 +88,23 @@ impl Copies {
     }
 
     /// Stops running verbs after the heart process has exited, because the requested role may be out of date.
-    pub fn rest(&self) {
+    pub fn suspend(&self) {
         self.change(|inner| inner.steered = false);
     }
 
     /// Applies a change, kills the running verb and restarts the control loop.
-    fn change(&self, change: impl FnOnce(&mut Inner)) {
+    fn change(&self, change: impl FnOnce(&mut ReplicasInner)) {
         let inner = &mut *self.0.lock();
         change(inner);
         inner.task = (inner.steered && inner.busy == 0).then(|| Task::spawn(inner.course.clone().follow()));
     }
 }
 
-impl Half {
+impl ReplicaHandle {
     /// Waits until no other verb runs.
-    pub async fn hold(&self) -> Busy<'_> {
+    pub async fn hold(&self) -> VerbGuard<'_> {
         self.copies.change(|inner| inner.busy += 1);
-        let (busy, turn) = (Busy(self), self.copies.0.lock().course.turn.clone());
+        let (busy, turn) = (VerbGuard(self), self.copies.0.lock().course.turn.clone());
         turn.wait().await;
         busy
     }
@@ -119,14 +123,14 @@ impl Half {
     }
 
     /// Records whether this node is the primary, as learnt from a start, stop or status check.
-    pub fn writes(&self, writes: bool) {
+    pub fn set_primary(&self, writes: bool) {
         if self.copies.0.lock().course.scripts[self.place].1 != writes {
             self.copies.change(|inner| inner.course.scripts[self.place].1 = writes);
         }
     }
 }
 
-impl Drop for Busy<'_> {
+impl Drop for VerbGuard<'_> {
     fn drop(&mut self) {
         // This also runs while the runtime shuts down, when no task can be spawned.
         if tokio::runtime::Handle::try_current().is_ok() {

@@ -31,7 +31,7 @@ pub struct Curl {
 
 /// An HTTP response.
 #[derive(Debug)]
-pub struct Response {
+pub struct HttpResponse {
     pub status: u16,
     /// The target of a redirect, or empty.
     pub redirect: String,
@@ -70,7 +70,7 @@ impl Curl {
     ///
     /// # Errors
     /// No complete response came. The message may repeat the URL.
-    pub async fn request(&self, options: &str, most: u64) -> Result<Response, CurlError> {
+    pub async fn request(&self, options: &str, most: u64) -> Result<HttpResponse, CurlError> {
         let ended = self.run(&[options.to_owned()], most).await?;
         let output = String::from_utf8_lossy(&ended.stdout);
         // The last marker, since the body may hold one.
@@ -85,7 +85,7 @@ impl Curl {
     ///
     /// # Errors
     /// One of these got no response.
-    pub async fn requests<const N: usize>(&self, all: &[String], most: u64) -> Result<[Response; N], CurlError> {
+    pub async fn requests<const N: usize>(&self, all: &[String], most: u64) -> Result<[HttpResponse; N], CurlError> {
         let ended = self.run(all, most).await?;
         let output = String::from_utf8_lossy(&ended.stdout);
         let mut rest = output.as_ref();
@@ -145,10 +145,10 @@ async fn head_and_tail(mut output: impl AsyncRead + Unpin, most: u64) -> io::Res
     Ok(head)
 }
 
-fn response(body: &str, status_line: &str) -> Option<Response> {
+fn response(body: &str, status_line: &str) -> Option<HttpResponse> {
     let (status, redirect) = status_line.split_once(' ').unwrap_or((status_line, ""));
     let status = status.parse().ok().filter(|status| *status > 0)?;
-    Some(Response { status, redirect: redirect.to_owned(), body: body.to_owned() })
+    Some(HttpResponse { status, redirect: redirect.to_owned(), body: body.to_owned() })
 }
 
 fn failure(ended: &Output) -> CurlError {

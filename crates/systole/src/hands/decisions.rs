@@ -4,8 +4,10 @@
 #[cfg(test)]
 mod tests;
 
-use crate::protocol::Tally;
-use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::protocol::GroupCounters;
+use crate::protocol::decision::{
+    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
+};
 use crate::state;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -13,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_core::output::GroupChange;
-use systole_core::{Decision, Event, GroupId};
+use systole_core::{Event, GroupDecision, GroupId};
 use systole_sys::wait::monotonic_ns;
 
 const FILE: &str = "decisions";
@@ -27,8 +29,8 @@ const STAGES: usize = 64;
 
 /// The records of all groups.
 #[derive(Debug)]
-pub struct Decisions {
-    groups: Mutex<BTreeMap<GroupId, Page>>,
+pub struct DecisionLog {
+    groups: Mutex<BTreeMap<GroupId, DecisionRecords>>,
     run_dir: PathBuf,
     /// True while a write is scheduled.
     due: AtomicBool,
@@ -36,24 +38,26 @@ pub struct Decisions {
 
 /// The decisions about one group.
 #[derive(Debug, Default)]
-struct Page {
-    records: VecDeque<Record>,
+struct DecisionRecords {
+    records: VecDeque<DecisionRecord>,
     /// The refusals since the last record.
-    refused: Vec<Refusal>,
-    tally: Tally,
+    refused: Vec<RefusedAction>,
+    tally: GroupCounters,
 }
 
-impl Decisions {
+impl DecisionLog {
     /// Loads the records that a previous hands process saved in `run_dir`.
-    pub fn open(run_dir: PathBuf) -> Arc<Decisions> {
-        let earlier: Vec<OfGroup> = state::left(&run_dir, FILE).unwrap_or_default();
-        let page = |of: OfGroup| (of.group, Page { records: of.records.into(), refused: of.refused, tally: of.tally });
+    pub fn open(run_dir: PathBuf) -> Arc<DecisionLog> {
+        let earlier: Vec<GroupDecisions> = state::load_runtime(&run_dir, FILE).unwrap_or_default();
+        let page = |of: GroupDecisions| {
+            (of.group, DecisionRecords { records: of.records.into(), refused: of.refused, tally: of.tally })
+        };
         let groups = earlier.into_iter().map(page).collect();
-        Arc::new(Decisions { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
+        Arc::new(DecisionLog { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
     }
 
     /// Schedules a write on a blocking thread.
-    fn keep(self: &Arc<Self>) {
+    fn schedule_write(self: &Arc<Self>) {
         if !self.due.swap(true, Ordering::Relaxed) {
             let this = Arc::clone(self);
             tokio::spawn(async move {
@@ -66,16 +70,16 @@ impl Decisions {
 
     /// Saves the records. Errors are ignored, because they only lose the records at the next restart.
     pub fn write(&self) {
-        let _ = state::leave(&self.run_dir, FILE, &self.all());
+        let _ = state::save_runtime(&self.run_dir, FILE, &self.all());
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Page>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, DecisionRecords>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the records of each group, oldest first.
-    pub fn all(&self) -> Vec<OfGroup> {
-        let of = |(group, page): (&GroupId, &Page)| OfGroup {
+    pub fn all(&self) -> Vec<GroupDecisions> {
+        let of = |(group, page): (&GroupId, &DecisionRecords)| GroupDecisions {
             group: *group,
             records: page.records.iter().cloned().collect(),
             refused: page.refused.clone(),
@@ -85,103 +89,103 @@ impl Decisions {
     }
 
     /// Records an event, if it concerns a group.
-    pub fn told(self: &Arc<Self>, at_ms: u64, event: &Event) {
+    pub fn record_event(self: &Arc<Self>, at_ms: u64, event: &Event) {
         let Event::Group { group, change, why, .. } = event else { return };
         let mut groups = self.lock();
         let page = groups.entry(*group).or_default();
         let begun = match change {
-            GroupChange::Acquiring => Some(What::Taken),
-            GroupChange::Restarting => Some(What::Restarted),
-            GroupChange::Kept => Some(What::Kept),
-            GroupChange::Releasing => Some(What::Released),
+            GroupChange::Acquiring => Some(DecisionKind::Taken),
+            GroupChange::Restarting => Some(DecisionKind::Restarted),
+            GroupChange::Kept => Some(DecisionKind::Kept),
+            GroupChange::Releasing => Some(DecisionKind::Released),
             _ => None,
         };
         match (begun, change) {
-            (Some(what), _) => page.begin(Record::new(what, at_ms, why.clone())),
-            (_, GroupChange::Acquired) => page.end(Outcome::Done),
+            (Some(what), _) => page.begin(DecisionRecord::new(what, at_ms, why.clone())),
+            (_, GroupChange::Acquired) => page.end(DecisionOutcome::Done),
             (_, GroupChange::Released) => {
-                page.reach(Stage::now(Mark::Released));
-                page.end(Outcome::Done);
+                page.reach(DecisionStage::now(StageKind::Released));
+                page.end(DecisionOutcome::Done);
             }
             (_, GroupChange::Failed | GroupChange::Blocked) => {
                 page.tally.failures += 1;
-                page.end(Outcome::Failed { why: why.clone() });
+                page.end(DecisionOutcome::Failed { why: why.clone() });
             }
-            (_, GroupChange::Refused) => page.refuse(Refusal { at_ms, why: why.clone() }),
+            (_, GroupChange::Refused) => page.refuse(RefusedAction { at_ms, why: why.clone() }),
             _ => return,
         }
         drop(groups);
-        self.keep();
+        self.schedule_write();
     }
 
     /// Attaches the evidence to the group's latest decision.
-    pub fn decided(&self, group: GroupId, decision: &Decision) {
+    pub fn decided(&self, group: GroupId, decision: &GroupDecision) {
         if let Some(record) = self.lock().get_mut(&group).and_then(|page| page.records.back_mut()) {
             record.learn(decision);
         }
     }
 
     /// Records a stage that the group's job has reached.
-    pub fn reached(self: &Arc<Self>, group: GroupId, stage: Stage) {
-        let answer = stage.mark == Mark::Answered;
+    pub fn reached(self: &Arc<Self>, group: GroupId, stage: DecisionStage) {
+        let answer = stage.mark == StageKind::Answered;
         if let Some(page) = self.lock().get_mut(&group) {
             page.reach(stage);
         }
         // Earlier stages are saved when the job ends.
         if answer {
-            self.keep();
+            self.schedule_write();
         }
     }
 }
 
-impl Page {
-    fn begin(&mut self, record: Record) {
+impl DecisionRecords {
+    fn begin(&mut self, record: DecisionRecord) {
         if self.records.len() >= KEPT {
             self.records.pop_front();
         }
-        self.records.push_back(Record { refused: std::mem::take(&mut self.refused), ..record });
+        self.records.push_back(DecisionRecord { refused: std::mem::take(&mut self.refused), ..record });
     }
 
-    fn end(&mut self, outcome: Outcome) {
+    fn end(&mut self, outcome: DecisionOutcome) {
         let Some(record) = self.records.back_mut().filter(|record| record.outcome.is_none()) else { return };
-        if record.what == What::Taken && outcome == Outcome::Done {
+        if record.what == DecisionKind::Taken && outcome == DecisionOutcome::Done {
             self.tally.taken(record, monotonic_ns());
         }
         record.outcome = Some(outcome);
     }
 
-    fn refuse(&mut self, refusal: Refusal) {
+    fn refuse(&mut self, refusal: RefusedAction) {
         if self.refused.len() >= REFUSED {
             self.refused.remove(0);
         }
         self.refused.push(refusal);
     }
 
-    fn reach(&mut self, stage: Stage) {
+    fn reach(&mut self, stage: DecisionStage) {
         let Some(record) = self.records.back_mut().filter(|record| record.stages.len() < STAGES) else { return };
         // Only the first response after a start measures the start-up time.
-        let known = |known: &Stage| known.mark == Mark::Answered && known.of == stage.of;
-        let late = stage.mark == Mark::Answered && (!record.is_start() || record.stages.iter().any(known));
+        let known = |known: &DecisionStage| known.mark == StageKind::Answered && known.of == stage.of;
+        let late = stage.mark == StageKind::Answered && (!record.is_start() || record.stages.iter().any(known));
         if !late {
             record.stages.push(stage);
         }
     }
 }
 
-impl Stage {
+impl DecisionStage {
     /// Creates a stage with the current time.
-    pub fn now(mark: Mark) -> Stage {
-        Stage { mark, of: None, at_ns: monotonic_ns(), took_ns: None }
+    pub fn now(mark: StageKind) -> DecisionStage {
+        DecisionStage { mark, of: None, at_ns: monotonic_ns(), took_ns: None }
     }
 
     /// Creates the stage for a resource's first successful health check.
-    pub fn answered(of: String) -> Stage {
-        Stage { of: Some(of), ..Stage::now(Mark::Answered) }
+    pub fn answered(of: String) -> DecisionStage {
+        DecisionStage { of: Some(of), ..DecisionStage::now(StageKind::Answered) }
     }
 
     /// Creates the stage for a step that began at `begun_ns` and has just ended.
-    pub fn worked(mark: Mark, of: String, begun_ns: u64) -> Stage {
+    pub fn worked(mark: StageKind, of: String, begun_ns: u64) -> DecisionStage {
         let at_ns = monotonic_ns();
-        Stage { mark, of: Some(of), at_ns, took_ns: Some(at_ns.saturating_sub(begun_ns)) }
+        DecisionStage { mark, of: Some(of), at_ns, took_ns: Some(at_ns.saturating_sub(begun_ns)) }
     }
 }

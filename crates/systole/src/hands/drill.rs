@@ -1,9 +1,9 @@
 //! The undo journal of `systole drill`, written before each step and cleared once the step is undone. An interrupted
 //! drill is rolled back by the next drill or the next daemon start.
 
-use super::asks::Request;
-use super::work::Report;
-use crate::bridge::Level;
+use super::asks::HeartRequest;
+use super::work::TaskReport;
+use crate::bridge::LogLevel;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
@@ -11,7 +11,7 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
-use systole_core::{Answer, Ask, NodeName};
+use systole_core::{ClusterRequest, ClusterResponse, NodeName};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::oneshot;
 
@@ -23,7 +23,7 @@ const TIMES: u32 = 60;
 
 /// The node on which a group ran before the drill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WayBack {
+pub struct DrillUndo {
     /// The key of the group.
     pub group: String,
     pub node: NodeName,
@@ -31,25 +31,25 @@ pub struct WayBack {
 
 /// The journal file, locked exclusively.
 #[derive(Debug)]
-pub struct Book(File);
+pub struct DrillJournal(File);
 
-impl Book {
+impl DrillJournal {
     /// Opens the journal. Returns `None` if another process holds the lock.
     ///
     /// # Errors
     /// Fails if the file cannot be opened or locked.
-    pub fn open(run_dir: &Path) -> io::Result<Option<Book>> {
+    pub fn open(run_dir: &Path) -> io::Result<Option<DrillJournal>> {
         let mut open = OpenOptions::new();
         let file = open.read(true).write(true).create(true).truncate(false).mode(0o600).open(run_dir.join(FILE))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(Book(file))),
+            Ok(()) => Ok(Some(DrillJournal(file))),
             Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Returns the entry that an interrupted drill left.
-    pub fn read(&mut self) -> Option<WayBack> {
+    pub fn read(&mut self) -> Option<DrillUndo> {
         let mut text = Vec::new();
         self.0.rewind().and_then(|()| self.0.read_to_end(&mut text)).ok()?;
         serde_json::from_slice(&text).ok()
@@ -59,7 +59,7 @@ impl Book {
     ///
     /// # Errors
     /// Fails if the file cannot be written. The step must then be skipped.
-    pub fn write(&mut self, back: &WayBack) -> io::Result<()> {
+    pub fn write(&mut self, back: &DrillUndo) -> io::Result<()> {
         self.clear()?;
         self.0.write_all(&serde_json::to_vec(back)?)
     }
@@ -75,17 +75,17 @@ impl Book {
 }
 
 /// Rolls back an interrupted drill.
-pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, notes: UnboundedSender<Report>) {
+pub async fn roll_back(run_dir: std::path::PathBuf, asker: Sender<HeartRequest>, notes: UnboundedSender<TaskReport>) {
     // A process that holds the lock does its own rollback.
-    let Ok(Some(mut book)) = Book::open(&run_dir) else { return };
+    let Ok(Some(mut book)) = DrillJournal::open(&run_dir) else { return };
     let Some(back) = book.read() else { return };
-    let WayBack { group, node } = &back;
+    let DrillUndo { group, node } = &back;
     let mut said = String::new();
     for _ in 0..TIMES {
         match ask(&asker, &back).await {
             Ok(()) => {
                 let text = format!("A drill was interrupted; {group} was moved back to {node}.");
-                let _ = notes.send(Report::Note { level: Level::Notice, text });
+                let _ = notes.send(TaskReport::Log { level: LogLevel::Notice, text });
                 let _ = book.clear();
                 return;
             }
@@ -99,7 +99,7 @@ pub async fn put_right(run_dir: std::path::PathBuf, asker: Sender<Request>, note
         "A drill was interrupted, and {group} cannot be moved back to {node} ({said}). Run: systole move \
              {group} {node}"
     );
-    let _ = notes.send(Report::Note { level: Level::Warn, text });
+    let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -110,14 +110,14 @@ enum RollbackError {
     NoResponse,
 }
 
-async fn ask(asker: &Sender<Request>, back: &WayBack) -> Result<(), RollbackError> {
+async fn ask(asker: &Sender<HeartRequest>, back: &DrillUndo) -> Result<(), RollbackError> {
     let (reply, answer) = oneshot::channel();
-    let ask = Ask::Move { group: back.group.clone(), node: back.node.clone() };
-    let request = Request { ask, who: "an interrupted drill".to_owned(), reply };
+    let ask = ClusterRequest::Move { group: back.group.clone(), node: back.node.clone() };
+    let request = HeartRequest { ask, who: "an interrupted drill".to_owned(), reply };
     asker.send(request).await.map_err(|_| RollbackError::NoResponse)?;
     match answer.await {
-        Ok(Answer::Done { .. }) => Ok(()),
-        Ok(Answer::Refused { why }) => Err(RollbackError::Refused(why)),
+        Ok(ClusterResponse::Done { .. }) => Ok(()),
+        Ok(ClusterResponse::Refused { why }) => Err(RollbackError::Refused(why)),
         _ => Err(RollbackError::NoResponse),
     }
 }

@@ -2,14 +2,14 @@
 //! at the next start, which may be unattended.
 
 use super::tick;
-use super::work::Report;
-use crate::bridge::Begin;
+use super::work::TaskReport;
+use crate::bridge::StartupMessage;
 use crate::files;
 use crate::paths::Paths;
 use crate::protocol::{Finding, FindingKind};
 use crate::state::accepted;
 use std::time::{Duration, SystemTime};
-use systole_config::{Edited, FileKind, SourceFile, Sources, edited, read_authkeys};
+use systole_config::{ConfigSources, FileDifference, FileKind, SourceFile, edited, read_authkeys};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ const AGAIN: Duration = Duration::from_secs(600);
 type Stamps = [Option<(SystemTime, u64)>; 4];
 
 /// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
-pub fn begin(begin: &Begin, notes: &UnboundedSender<Report>) {
+pub fn begin(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) {
     if begin.accepted {
         let (state_dir, run_dir) = (begin.state_dir.clone(), begin.run_dir.clone());
         let paths = Paths { config_dir: begin.config_dir.clone(), state_dir, run_dir };
@@ -31,7 +31,7 @@ pub fn begin(begin: &Begin, notes: &UnboundedSender<Report>) {
 }
 
 /// Polls the files until the process exits.
-async fn watch(paths: Paths, notes: UnboundedSender<Report>) {
+async fn watch(paths: Paths, notes: UnboundedSender<TaskReport>) {
     let (mut before, mut looked) = (Stamps::default(), None::<(Stamps, Instant)>);
     loop {
         let at = paths.clone();
@@ -41,9 +41,9 @@ async fn watch(paths: Paths, notes: UnboundedSender<Report>) {
         // Wait until the files are stable: an editor may still be writing.
         if due && now == before {
             let at = paths.clone();
-            let Ok(text) = tokio::task::spawn_blocking(move || look(&at)).await else { return };
-            let _ = notes.send(text.map_or(Report::Mended(FindingKind::Configuration.into()), |text| {
-                Report::Found(Finding::new(FindingKind::Configuration, text))
+            let Ok(text) = tokio::task::spawn_blocking(move || find_problem(&at)).await else { return };
+            let _ = notes.send(text.map_or(TaskReport::Resolved(FindingKind::Configuration.into()), |text| {
+                TaskReport::Found(Finding::new(FindingKind::Configuration, text))
             }));
             looked = Some((now, Instant::now()));
         }
@@ -65,23 +65,23 @@ fn stamps(paths: &Paths) -> Stamps {
 }
 
 /// Returns the text of the finding, if there is a problem.
-fn look(paths: &Paths) -> Option<String> {
-    match files::look(paths).files {
-        Ok(files::Files { instead: None, sources, .. }) => different(&sources, paths),
-        Ok(files::Files { instead, .. }) => instead,
+fn find_problem(paths: &Paths) -> Option<String> {
+    match files::load(paths).files {
+        Ok(files::LoadedConfig { instead: None, sources, .. }) => different(&sources, paths),
+        Ok(files::LoadedConfig { instead, .. }) => instead,
         Err(why) => Some(format!("the daemon on this node would fail to restart: {why}")),
     }
 }
 
 /// Describes the first change that is not applied yet.
-fn different(sources: &Sources, paths: &Paths) -> Option<String> {
+fn different(sources: &ConfigSources, paths: &Paths) -> Option<String> {
     let accepted = |name: &str, now: &SourceFile| {
         accepted::text(&paths.state_dir, name).map(|text| SourceFile { text: text.into(), ..now.clone() })
     };
     let one = |kind, name: &str, now: &SourceFile| match edited(kind, &accepted(name, now)?, now)? {
         // Omit the arguments: they may be secret.
-        Edited::Line(number, word) => Some(format!("line {number} of {name} (`{word} ...`) was changed")),
-        Edited::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was removed")),
+        FileDifference::Line(number, word) => Some(format!("line {number} of {name} (`{word} ...`) was changed")),
+        FileDifference::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was removed")),
     };
     let keys = |now: &SourceFile| {
         let keys = |file: &SourceFile| read_authkeys(file, rustix::process::geteuid().as_raw()).1;

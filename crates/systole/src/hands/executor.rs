@@ -15,35 +15,35 @@ mod standby;
 mod start;
 mod stop;
 
-use crate::bridge::{Errand, Level};
-use crate::hands::agent::environment::Environment;
-use crate::hands::agent::systemd::Bus;
-use crate::hands::agent::{Limits, orphans};
-use crate::hands::copy::Copies;
+use crate::bridge::{GroupRequest, LogLevel};
+use crate::hands::agent::environment::ScriptEnvironment;
+use crate::hands::agent::systemd::SystemdBus;
+use crate::hands::agent::{ActionTimeouts, orphans};
+use crate::hands::copy::GroupReplicas;
 use crate::hands::following;
 use crate::hands::native::mailto::Mailer;
-use crate::hands::network::{Network, seconds_left};
-use crate::hands::services::Services;
+use crate::hands::network::{ServiceNetwork, seconds_left};
+use crate::hands::services::ServiceReporter;
 use crate::hands::task::Task;
-use crate::hands::work::{Report, Work};
-use common::Commons;
-use order::Order;
-pub use runner::Runner;
-use shared::Shared;
+use crate::hands::work::{GroupExecutor, TaskReport};
+use common::SharedServices;
+use order::StopOrder;
+pub use runner::GroupRunner;
+use shared::ExecutorContext;
 use standby::StandbyFindings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::{Configuration, Group};
-use systole_core::{Condition, GroupId, Input, Job, JobId, JobKind, Outcome, Reply};
+use systole_config::{Configuration, ResourceGroup};
+use systole_core::{GroupCondition, GroupId, Input, Job, JobId, JobKind, JobOutcome, NetworkResponse};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// The job under way on one group.
 #[derive(Debug)]
-struct Running {
+struct RunningJob {
     job: JobId,
     task: JoinHandle<()>,
 }
@@ -51,12 +51,12 @@ struct Running {
 /// Runs the resources of this node. Lives within a current-thread tokio runtime.
 #[derive(Debug)]
 pub struct Executor {
-    shared: Arc<Shared>,
-    pub(super) groups: BTreeMap<GroupId, Arc<Runner>>,
-    copies: BTreeMap<GroupId, Copies>,
-    running: BTreeMap<GroupId, Running>,
+    shared: Arc<ExecutorContext>,
+    pub(super) groups: BTreeMap<GroupId, Arc<GroupRunner>>,
+    copies: BTreeMap<GroupId, GroupReplicas>,
+    running: BTreeMap<GroupId, RunningJob>,
     /// Groups that the last daemon ran, and that are no longer in haresources.
-    dropped: Vec<lines::Dropped>,
+    dropped: Vec<lines::RemovedGroup>,
     /// The groups that keep running without the heart process, as during maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
     /// Background tasks: address monitoring, preflight checks and leader checks.
@@ -65,8 +65,8 @@ pub struct Executor {
 
 /// Settings that tests override: timeouts, the mailer and the run directory.
 #[derive(Debug, Clone, Default)]
-pub struct Surroundings {
-    pub limits: Option<Limits>,
+pub struct ExecutorOptions {
+    pub limits: Option<ActionTimeouts>,
     pub mailer: Mailer,
     /// The directory for state that the next incarnation needs.
     pub run_dir: Option<PathBuf>,
@@ -76,21 +76,21 @@ pub struct Surroundings {
 /// the groups that were removed entirely.
 fn runners(
     configuration: &Configuration,
-    around: &Surroundings,
-    shared: &Arc<Shared>,
-    before: &[Group],
-    copies: &BTreeMap<GroupId, Copies>,
-) -> (BTreeMap<GroupId, Arc<Runner>>, Vec<lines::Dropped>) {
-    let environment = Arc::new(Environment::new(configuration));
-    let (bus, core) = (Bus::default(), &configuration.core);
+    around: &ExecutorOptions,
+    shared: &Arc<ExecutorContext>,
+    before: &[ResourceGroup],
+    copies: &BTreeMap<GroupId, GroupReplicas>,
+) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<lines::RemovedGroup>) {
+    let environment = Arc::new(ScriptEnvironment::new(configuration));
+    let (bus, core) = (SystemdBus::default(), &configuration.core);
     let labels = systole_config::labels(&configuration.groups);
-    let runner = |group: &Group| {
-        let group = &shared.commons.run_alike(group);
+    let runner = |group: &ResourceGroup| {
+        let group = &shared.commons.with_common_drivers(group);
         let members = member::of_group(group, configuration, &environment, &bus, around, copies.get(&group.id));
         let label = labels.get(&group.key).unwrap_or(&group.key).clone();
-        Runner::new(group, label, members, Arc::clone(shared), core.nodes.len() == 2)
+        GroupRunner::new(group, label, members, Arc::clone(shared), core.nodes.len() == 2)
     };
-    let with_earlier = |group: &Group| {
+    let with_earlier = |group: &ResourceGroup| {
         let runner_of = runner(group);
         runner_of.memory().earlier = lines::ending(before, group).map(|earlier| {
             let mut earlier = runner(&earlier);
@@ -98,7 +98,7 @@ fn runners(
             Arc::new(earlier)
         });
         let runner = Arc::new(runner_of);
-        runner.join_others();
+        runner.register_shared_services();
         (group.id, runner)
     };
     let groups = configuration.groups.iter().map(with_earlier).collect();
@@ -108,16 +108,22 @@ fn runners(
 
 impl Executor {
     /// Creates the executor and starts its background tasks. Does not touch any resource.
-    pub fn with(configuration: &Configuration, reports: UnboundedSender<Report>, around: &Surroundings) -> Executor {
-        let services = Services::new(reports.clone());
+    pub fn with(
+        configuration: &Configuration,
+        reports: UnboundedSender<TaskReport>,
+        around: &ExecutorOptions,
+    ) -> Executor {
+        let services = ServiceReporter::new(reports.clone());
         let network =
-            Network::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
+            ServiceNetwork::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
         let before = around.run_dir.as_deref().and_then(lines::read).unwrap_or_default();
-        let book = around.run_dir.as_deref().map(|run_dir| lines::Book::new(run_dir, &configuration.groups, &before));
-        let commons = Commons::of(&configuration.groups, &before);
+        let book =
+            around.run_dir.as_deref().map(|run_dir| lines::GroupsFile::new(run_dir, &configuration.groups, &before));
+        let commons = SharedServices::of(&configuration.groups, &before);
         let standby = StandbyFindings::new(reports.clone());
-        let shared = Arc::new(Shared { network, reports, services, standby, commons, book });
-        let copies_of = |group: &Group| Some((group.id, Copies::of(group, configuration, &shared.reports)?));
+        let shared = Arc::new(ExecutorContext { network, reports, services, standby, commons, book });
+        let copies_of =
+            |group: &ResourceGroup| Some((group.id, GroupReplicas::of(group, configuration, &shared.reports)?));
         let copies = configuration.groups.iter().filter_map(copies_of).collect();
         let (groups, dropped) = runners(configuration, around, &shared, &before, &copies);
         let specs = groups.values().map(|runner| (runner.id, runner.specs())).collect();
@@ -130,11 +136,11 @@ impl Executor {
     }
 
     /// Cancels a group's job. Jobs run on this thread, so an unfinished one cannot complete concurrently.
-    fn give_up(&mut self, group: GroupId) -> Option<JoinHandle<()>> {
-        let Running { job, task } = self.running.remove(&group)?;
+    fn cancel_job(&mut self, group: GroupId) -> Option<JoinHandle<()>> {
+        let RunningJob { job, task } = self.running.remove(&group)?;
         if !task.is_finished() {
             task.abort();
-            self.shared.done(job, group, Outcome::Cancelled);
+            self.shared.done(job, group, JobOutcome::Cancelled);
         }
         Some(task)
     }
@@ -157,12 +163,12 @@ impl Executor {
         if job.kind != JobKind::Inspect
             && let Some(runner) = self.groups.get(&job.group)
         {
-            runner.stop_watching();
+            runner.stop_monitoring();
         }
-        let before = self.give_up(job.group);
+        let before = self.cancel_job(job.group);
         let Some(runner) = self.groups.get(&job.group).cloned() else {
             let why = format!("group {} is not in this node's haresources", job.group);
-            self.shared.done(job.id, job.group, Outcome::Failed { why });
+            self.shared.done(job.id, job.group, JobOutcome::Failed { why });
             return;
         };
         let task = tokio::spawn(async move {
@@ -171,7 +177,7 @@ impl Executor {
                 let _ = before.await;
             }
             runner.turn.wait().await;
-            let order = if job.addresses_first { Order::AddressesFirst } else { Order::OfTheLine };
+            let order = if job.addresses_first { StopOrder::AddressesFirst } else { StopOrder::Reverse };
             let outcome = runner.work(job.kind, job.with.as_ref(), order).await;
             let runs = match job.kind {
                 // An operator may have restarted the failed service.
@@ -179,29 +185,29 @@ impl Executor {
                     runner.memory().failed = None;
                     true
                 }
-                JobKind::Start | JobKind::Warm => outcome == Outcome::Done,
+                JobKind::Start | JobKind::Warm => outcome == JobOutcome::Done,
                 // Warm services keep running.
                 JobKind::Yield => runner.memory().ready,
                 JobKind::Stop | JobKind::Cool | JobKind::Inspect | JobKind::Announce => false,
             };
             if runs {
-                runner.watch();
-            } else if matches!(outcome, Outcome::Stuck { .. }) {
+                runner.start_monitoring();
+            } else if matches!(outcome, JobOutcome::Stuck { .. }) {
                 runner.await_end();
             }
             runner.shared.done(job.id, job.group, outcome);
         });
-        self.running.insert(job.group, Running { job: job.id, task });
+        self.running.insert(job.group, RunningJob { job: job.id, task });
     }
 
     /// Announces the group's addresses without cancelling its running job.
     fn announce(&self, job: &Job) {
-        let outcome = self.groups.get(&job.group).map_or(Outcome::Done, |runner| runner.announce());
+        let outcome = self.groups.get(&job.group).map_or(JobOutcome::Done, |runner| runner.announce());
         self.shared.done(job.id, job.group, outcome);
     }
 
     /// Renews the address leases of `groups`, as granted at `since_ns`.
-    pub fn keep(&mut self, groups: &[GroupId], since_ns: u64) {
+    pub fn renew_leases(&mut self, groups: &[GroupId], since_ns: u64) {
         let runners: Vec<_> = groups.iter().filter_map(|group| self.groups.get(group)).collect();
         let specs: Vec<_> = runners.iter().flat_map(|runner| runner.specs()).collect();
         self.shared.network.addresses.lock().renew(&specs, since_ns);
@@ -236,9 +242,9 @@ impl Executor {
         }
         // Stop reporting and repairing changes.
         self.watchers.clear();
-        self.copies.values().for_each(Copies::rest);
+        self.copies.values().for_each(GroupReplicas::suspend);
         for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
-            runner.stop_watching();
+            runner.stop_monitoring();
             runner.leave_addresses(seconds_left(lifetime_s, since_ns));
         }
     }
@@ -246,12 +252,12 @@ impl Executor {
     fn withhold(&mut self, groups: &[GroupId]) {
         let specs = groups.iter().filter_map(|group| self.groups.get(group)).flat_map(|runner| runner.specs());
         if let Err(why) = self.shared.network.addresses.lock().withhold(specs.map(|spec| spec.ip).collect()) {
-            self.shared.note(Level::Error, why.to_string());
+            self.shared.log(LogLevel::Error, why.to_string());
         }
     }
 
     #[cfg(test)]
-    pub fn turns(&self) -> Vec<crate::hands::agent::process::Turn> {
+    pub fn turns(&self) -> Vec<crate::hands::agent::process::ProcessLock> {
         self.groups.values().map(|runner| runner.turn.clone()).collect()
     }
 
@@ -261,23 +267,24 @@ impl Executor {
         tokio::spawn(async move {
             let wire = runner.probe(span).await;
             // Sending fails only after the main loop has exited.
-            let _ = runner.shared.reports.send(Report::News(Input::Reply(Reply::Probed { group, wire })));
+            let _ =
+                runner.shared.reports.send(TaskReport::Input(Input::Reply(NetworkResponse::Probed { group, wire })));
         });
     }
 }
 
-impl Work for Executor {
-    fn carry_out(&mut self, errand: Errand) {
+impl GroupExecutor for Executor {
+    fn carry_out(&mut self, errand: GroupRequest) {
         match errand {
-            Errand::Do(job) => self.run(job),
-            Errand::Keep { groups, since_ns } => self.keep(&groups, since_ns),
-            Errand::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
-            Errand::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
-            Errand::Withhold { groups } => self.withhold(&groups),
-            Errand::Steer { group, steer } => {
+            GroupRequest::Do(job) => self.run(job),
+            GroupRequest::Keep { groups, since_ns } => self.renew_leases(&groups, since_ns),
+            GroupRequest::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
+            GroupRequest::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
+            GroupRequest::Withhold { groups } => self.withhold(&groups),
+            GroupRequest::Steer { group, steer } => {
                 self.copies.get(&group).into_iter().for_each(|copies| copies.steer(steer))
             }
-            Errand::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
+            GroupRequest::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
         }
     }
 
@@ -298,10 +305,10 @@ impl Work for Executor {
 
     /// Inspects all groups concurrently, and preloads data that a failover needs. Starts monitoring the groups that are
     /// running.
-    async fn inspect_all(&mut self) -> Vec<(GroupId, Condition)> {
+    async fn inspect_all(&mut self) -> Vec<(GroupId, GroupCondition)> {
         if let Some(book) = &self.shared.book {
             let run_dir = book.run_dir();
-            orphans::end(run_dir);
+            orphans::kill_previous(run_dir);
             self.shared.network.addresses.lock().source_routes.recover(run_dir);
             if let Err(error) = book.write() {
                 let text = format!(
@@ -309,33 +316,34 @@ impl Work for Executor {
                          after a reload",
                     run_dir.display()
                 );
-                self.shared.note(Level::Warn, text);
+                self.shared.log(LogLevel::Warn, text);
             }
         }
-        let still = self.shared.commons.stand_still().await;
-        self.dropped.drain(..).for_each(lines::Dropped::stop);
+        let still = self.shared.commons.lock_all().await;
+        self.dropped.drain(..).for_each(lines::RemovedGroup::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
             self.shared
-                .note(Level::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
+                .log(LogLevel::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
         }
-        let look = |runner: Arc<Runner>| async move {
+        let look = |runner: Arc<GroupRunner>| async move {
             runner.prepare().await;
-            runner.look().await
+            runner.inspect().await
         };
         let looks: Vec<_> =
             self.groups.iter().map(|(id, runner)| (*id, tokio::spawn(look(Arc::clone(runner))))).collect();
         let mut found = Vec::new();
         for (id, look) in looks {
             // If the inspection panicked, assume that something is running.
-            found.push((id, look.await.unwrap_or(Condition::Partial)));
+            found.push((id, look.await.unwrap_or(GroupCondition::Partial)));
         }
         drop(still);
         // Start monitoring only at this point: the heart process ignores failures of a group whose state it has not
         // received.
-        let runs = |condition: &Condition| matches!(condition, Condition::Running | Condition::Lasts { .. });
+        let runs =
+            |condition: &GroupCondition| matches!(condition, GroupCondition::Running | GroupCondition::Lasts { .. });
         for (id, _) in found.iter().filter(|(_, condition)| runs(condition)) {
             if let Some(runner) = self.groups.get(id) {
-                runner.watch();
+                runner.start_monitoring();
             }
         }
         found
@@ -344,7 +352,7 @@ impl Work for Executor {
     /// Stops all groups concurrently after the heart process has exited, each in reverse start order and within its own
     /// timeouts. Returns whether every stop succeeded.
     async fn release_everything(&mut self) -> bool {
-        self.copies.values().for_each(Copies::rest);
+        self.copies.values().for_each(GroupReplicas::suspend);
         let (left, mut spared) = (self.spares_for(), BTreeSet::new());
         if let Some(left) = left {
             spared.clone_from(&self.spared.0);
@@ -355,8 +363,8 @@ impl Work for Executor {
         }
         let ending = |group: &GroupId| !spared.contains(group);
         let busy: Vec<GroupId> = self.running.keys().copied().filter(ending).collect();
-        self.groups.values().for_each(|runner| runner.stop_watching());
-        let given_up: Vec<_> = busy.into_iter().filter_map(|group| self.give_up(group)).collect();
+        self.groups.values().for_each(|runner| runner.stop_monitoring());
+        let given_up: Vec<_> = busy.into_iter().filter_map(|group| self.cancel_job(group)).collect();
         let runners = self.groups.iter().filter(|(group, _)| ending(group)).map(|(_, runner)| Arc::clone(runner));
         let stops: Vec<_> = runners.map(|runner| tokio::spawn(async move { runner.release().await })).collect();
         for task in given_up {
@@ -372,15 +380,15 @@ impl Work for Executor {
 }
 
 /// Whether an inspection found the whole group running.
-fn runs_whole(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Found(Condition::Running | Condition::Lasts { .. }))
+fn runs_whole(outcome: &JobOutcome) -> bool {
+    matches!(outcome, JobOutcome::Found(GroupCondition::Running | GroupCondition::Lasts { .. }))
 }
 
 impl Drop for Executor {
     fn drop(&mut self) {
-        self.copies.values().for_each(Copies::rest);
+        self.copies.values().for_each(GroupReplicas::suspend);
         // Monitoring tasks hold their runners, so break the reference cycle.
-        self.groups.values().for_each(|runner| runner.stop_watching());
+        self.groups.values().for_each(|runner| runner.stop_monitoring());
         for running in self.running.values() {
             running.task.abort();
         }

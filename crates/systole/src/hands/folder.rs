@@ -14,25 +14,27 @@ pub mod shell;
 mod tests;
 
 use super::task::{Locked, Task};
-use super::work::Report;
+use super::work::TaskReport;
 use crate::machine::random;
 use crate::protocol::{Finding, FindingKind};
 use crate::text::clean;
-use crate::timer::Timer;
-use bucket::Bucket;
-use etcd::Etcd;
-use namespace::{Namespace, Row};
-use shell::Shell;
+use crate::timer::FixedTimer;
+use bucket::BucketStore;
+use etcd::EtcdStore;
+use namespace::{StoreNamespace, StoreRow};
+use shell::ShellStore;
 use std::path::Path;
 use std::time::Duration;
-use systole_config::{Configuration, Witness};
-use systole_core::right::{Line, Right};
-use systole_core::vote::Seat;
-use systole_core::{ChallengeStep, Creation, GroupId, Input, Made, Newest, NodeName, Reply, StoreFault};
+use systole_config::{Configuration, WitnessConfig};
+use systole_core::right::{GrantTerm, WriteGrant};
+use systole_core::vote::NodeIndex;
+use systole_core::{
+    ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, NodeName, StoreFault, StoreHead,
+};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// The timeout of a request, after which its process is killed.
-const DEADLINE: Timer = Timer::new("witness-store-timeout", Duration::from_secs(10));
+const DEADLINE: FixedTimer = FixedTimer::new("witness-store-timeout", Duration::from_secs(10));
 /// The number of entries per row that clean-up keeps.
 const KEPT: usize = 8;
 /// The exclusive limit on entry numbers. Names have twelve digits, so that they sort alphabetically.
@@ -67,28 +69,28 @@ impl From<String> for StoreError {
 
 /// A client of this cluster's witness store.
 #[derive(Debug)]
-pub struct Folder {
-    way: Way,
+pub struct WitnessClient {
+    way: StoreBackend,
     me: NodeName,
     nodes: Vec<NodeName>,
     /// The name used to test atomic creation. It is constant, so that killed tests leave at most one entry behind.
     trial: u64,
     /// Unknown until the store has answered, and again once it was emptied.
-    namespace: Option<Namespace>,
+    namespace: Option<StoreNamespace>,
     next_challenge: Option<u64>,
 }
 
 #[derive(Debug)]
-enum Way {
-    Shell(Box<Shell>),
-    Bucket(Bucket),
-    Etcd(Etcd),
+enum StoreBackend {
+    Shell(Box<ShellStore>),
+    Bucket(BucketStore),
+    Etcd(EtcdStore),
 }
 
 /// An operation on a row, after which the row is listed. Rows, names and words (random tokens) have twelve digits. An
 /// entry is named `right.ROW.NAME`, or just `NAME` if `row` is `None`.
 #[derive(Debug, Clone)]
-enum Verb {
+enum StoreOperation {
     /// Leaves the row unchanged. Checks that `try.NAME` can be created only once, and gives a new store `WORD` as its
     /// identifying mark.
     Look { row: Option<String>, name: String, word: String },
@@ -98,15 +100,15 @@ enum Verb {
 
 /// A request from the heart process.
 #[derive(Debug)]
-pub enum Errand {
-    Row(Option<Creation>),
+pub enum StoreRequest {
+    Row(Option<NewStoreEntry>),
     Right { copy: GroupId, number: u64 },
     Challenge(ChallengeStep),
 }
 
 /// The state of one row. Fields are empty if the store has no such data.
 #[derive(Debug, Default)]
-struct Listing {
+struct RowListing {
     mark: String,
     /// The newest name of the row, and its content.
     newest: String,
@@ -115,15 +117,15 @@ struct Listing {
     created: bool,
 }
 
-impl Verb {
+impl StoreOperation {
     /// Returns the common prefix of the entry names in the row.
     fn prefix(&self) -> String {
-        let (Verb::Look { row, .. } | Verb::Create { row, .. }) = self;
+        let (StoreOperation::Look { row, .. } | StoreOperation::Create { row, .. }) = self;
         row.as_ref().map(|row| format!("right.{row}.")).unwrap_or_default()
     }
 }
 
-impl Listing {
+impl RowListing {
     /// The newest number; 0 while there is none.
     fn number(&self) -> u64 {
         self.newest.parse().unwrap_or(0)
@@ -134,78 +136,81 @@ impl Listing {
     }
 }
 
-impl Folder {
+impl WitnessClient {
     /// Creates a client. `directory` contains the credentials. `asker` distinguishes the daemon from a command on the
     /// same node.
     pub fn new(
-        folder: &systole_config::Folder,
+        folder: &systole_config::StoreLocation,
         directory: &Path,
         me: &NodeName,
         nodes: &[NodeName],
         asker: &str,
-    ) -> Folder {
-        use systole_config::Folder as Place;
+    ) -> WitnessClient {
+        use systole_config::StoreLocation as Place;
         let way = match folder {
-            Place::Dir { path } => Way::Shell(Shell::here(path).into()),
+            Place::Dir { path } => StoreBackend::Shell(ShellStore::local(path).into()),
             Place::Ssh { login, port, path } => {
-                Way::Shell(Shell::over(shell::Ssh::new(login, *port, directory), path).into())
+                StoreBackend::Shell(ShellStore::over(shell::Ssh::new(login, *port, directory), path).into())
             }
             Place::S3 { server, bucket, prefix, region } => {
-                Way::Bucket(Bucket::new(server, bucket, prefix, region.as_deref(), directory))
+                StoreBackend::Bucket(BucketStore::new(server, bucket, prefix, region.as_deref(), directory))
             }
-            Place::Etcd(etcd) => Way::Etcd(Etcd::new(etcd, directory)),
+            Place::Etcd(etcd) => StoreBackend::Etcd(EtcdStore::new(etcd, directory)),
         };
         let trial = GroupId::of_key(&format!("{me} {asker}")).0.into();
-        Folder { way, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
+        WitnessClient { way, me: me.clone(), nodes: nodes.to_vec(), trial, namespace: None, next_challenge: None }
     }
 
     /// Reads the newest lease entry, after trying to create one if `create` is set.
     ///
     /// # Errors
     /// The store does not answer, or refuses.
-    pub async fn ask(&mut self, create: Option<Creation>) -> Result<(Newest, Made), StoreError> {
-        let (namespace, word) = (self.namespace().await?, draw_word()?);
+    pub async fn request_lease(
+        &mut self,
+        create: Option<NewStoreEntry>,
+    ) -> Result<(StoreHead, EntryOrigin), StoreError> {
+        let (namespace, word) = (self.namespace().await?, random_token()?);
         let listing = match create {
-            None => self.look(namespace.row(Row::Lease)).await?,
-            Some(Creation { number, out }) => {
+            None => self.read_row(namespace.row(StoreRow::Lease)).await?,
+            Some(NewStoreEntry { number, out }) => {
                 let text = format!("{} {}", self.me, if out { OUT } else { IN });
-                self.create(namespace.row(Row::Lease), number, &word, text).await?
+                self.create(namespace.row(StoreRow::Lease), number, &word, text).await?
             }
         };
-        let newest = Newest { mark: namespace.mark_of(&listing), number: listing.number() };
+        let newest = StoreHead { identity: namespace.mark_of(&listing), number: listing.number() };
         // A creation counts only if our token is in the newest entry, because clean-up makes old numbers available
         // again.
         let made = match listing.words()[..] {
-            _ if newest.number == 0 => Made::Otherwise,
-            [drawn, _, OUT | IN] if drawn == word => Made::AsAsked,
-            [_, _, IN] => Made::Otherwise,
-            [_, maker, OUT] if maker == self.me.as_str() => Made::Otherwise,
-            _ => Made::Against,
+            _ if newest.number == 0 => EntryOrigin::Otherwise,
+            [drawn, _, OUT | IN] if drawn == word => EntryOrigin::AsAsked,
+            [_, _, IN] => EntryOrigin::Otherwise,
+            [_, maker, OUT] if maker == self.me.as_str() => EntryOrigin::Otherwise,
+            _ => EntryOrigin::Against,
         };
         Ok((newest, made))
     }
 
     /// Tries to create write grant `number`, and returns the store's mark and the newest grant. An entry whose creator
     /// died before writing its name belongs to no node.
-    async fn ask_right(&mut self, copy: GroupId, number: u64) -> Result<(u32, Line), StoreError> {
+    async fn request_grant(&mut self, copy: GroupId, number: u64) -> Result<(u32, GrantTerm), StoreError> {
         let (namespace, text) = (self.namespace().await?, format!("{} {ALONE}", self.me));
-        let listing = self.create(namespace.row(Row::Grants(copy)), number, &digits(0), text).await?;
+        let listing = self.create(namespace.row(StoreRow::Grants(copy)), number, &digits(0), text).await?;
         let node = match listing.words()[..] {
             [_, maker, ALONE] => self.nodes.iter().find(|node| node.as_str() == maker),
             _ => None,
         };
-        let right = Right::Of(Seat::of(node.ok_or(StoreError::Fault(StoreFault::LostWrite))?, &self.nodes));
-        Ok((namespace.mark_of(&listing), Line { number: listing.number(), right }))
+        let right = WriteGrant::Of(NodeIndex::of(node.ok_or(StoreError::Fault(StoreFault::LostWrite))?, &self.nodes));
+        Ok((namespace.mark_of(&listing), GrantTerm { number: listing.number(), grant: right }))
     }
 
     /// Returns true if the SSH key has the forced command of an earlier version, which neither reports its directory
     /// nor syncs write grants.
     pub fn has_old_forced_command(&self) -> bool {
-        matches!(&self.way, Way::Shell(shell) if shell.has_old_script())
+        matches!(&self.way, StoreBackend::Shell(shell) if shell.has_old_script())
     }
 
-    async fn look(&mut self, row: Option<String>) -> Result<Listing, StoreError> {
-        self.carry_out(&Verb::Look { row, name: digits(self.trial), word: draw_word()? }).await
+    async fn read_row(&mut self, row: Option<String>) -> Result<RowListing, StoreError> {
+        self.execute(&StoreOperation::Look { row, name: digits(self.trial), word: random_token()? }).await
     }
 
     async fn create(
@@ -214,19 +219,19 @@ impl Folder {
         number: u64,
         word: &str,
         text: String,
-    ) -> Result<Listing, StoreError> {
+    ) -> Result<RowListing, StoreError> {
         if number >= NUMBERS {
             return Err("the witness store has run out of sequence numbers: delete its contents".to_owned().into());
         }
-        self.carry_out(&Verb::Create { row, name: digits(number), word: word.to_owned(), text }).await
+        self.execute(&StoreOperation::Create { row, name: digits(number), word: word.to_owned(), text }).await
     }
 
-    async fn carry_out(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+    async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
         let asked = async {
             match &mut self.way {
-                Way::Shell(shell) => shell.ask(verb).await,
-                Way::Bucket(bucket) => bucket.ask(verb).await,
-                Way::Etcd(etcd) => etcd.ask(verb).await,
+                StoreBackend::Shell(shell) => shell.execute(verb).await,
+                StoreBackend::Bucket(bucket) => bucket.execute(verb).await,
+                StoreBackend::Etcd(etcd) => etcd.execute(verb).await,
             }
         };
         let listing =
@@ -248,41 +253,41 @@ fn draw() -> Result<u32, StoreError> {
     Ok(random().map(u32::from_ne_bytes).map_err(|error| format!("cannot generate a random number: {error}"))?)
 }
 
-fn draw_word() -> Result<String, StoreError> {
+fn random_token() -> Result<String, StoreError> {
     Ok(digits((u64::from(draw()?) << 32 | u64::from(draw()?)) % NUMBERS))
 }
 
 /// Starts the task that serves the heart process, which sends one request per row at a time. Returns `None` without a
 /// witness store.
-pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) -> Option<Sender<Errand>> {
-    let (Some(Witness::Folder(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
+pub fn serve(configuration: &Configuration, reports: UnboundedSender<TaskReport>) -> Option<Sender<StoreRequest>> {
+    let (Some(WitnessConfig::Store(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
     let connected = Locked::new(false);
-    let login_check = if let systole_config::Folder::Ssh { login, port, path } = folder {
+    let login_check = if let systole_config::StoreLocation::Ssh { login, port, path } = folder {
         let ssh = shell::Ssh::new(login, *port, &configuration.directory);
         Some(Task::spawn(login::check(ssh, path.clone(), connected.clone(), reports.clone())))
     } else {
         None
     };
-    let mut folder = Folder::new(folder, &configuration.directory, &core.me, &core.nodes, "daemon");
+    let mut folder = WitnessClient::new(folder, &configuration.directory, &core.me, &core.nodes, "daemon");
     let (asker, mut errands) = channel(1 + configuration.groups.len());
-    let (has_replicas, mut unsynced) = (core.groups.iter().any(|group| group.copy.is_some()), false);
+    let (has_replicas, mut unsynced) = (core.groups.iter().any(|group| group.replica.is_some()), false);
     tokio::spawn(async move {
         let _login_check = login_check;
         while let Some(errand) = errands.recv().await {
             let reply = match errand {
-                Errand::Row(create) => {
-                    let answer = folder.ask(create).await.map_err(|why| why.to_string());
+                StoreRequest::Row(create) => {
+                    let answer = folder.request_lease(create).await.map_err(|why| why.to_string());
                     *connected.lock() = answer.is_ok();
-                    Reply::Folder { answer }
+                    NetworkResponse::Store { answer }
                 }
-                Errand::Challenge(step) => Reply::Challenged { result: folder.challenge(step).await },
+                StoreRequest::Challenge(step) => NetworkResponse::Challenged { result: folder.challenge(step).await },
                 // The error is dropped, because lease requests report the store's failures.
-                Errand::Right { copy, number } => {
-                    Reply::Right { copy, line: folder.ask_right(copy, number).await.ok() }
+                StoreRequest::Right { copy, number } => {
+                    NetworkResponse::Grant { copy, line: folder.request_grant(copy, number).await.ok() }
                 }
             };
             // The channel closes when the process exits.
-            let _ = reports.send(Report::News(Input::Reply(reply)));
+            let _ = reports.send(TaskReport::Input(Input::Reply(reply)));
             if has_replicas && unsynced != folder.has_old_forced_command() {
                 unsynced = !unsynced;
                 let _ = reports.send(forced_command(unsynced));
@@ -292,12 +297,12 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<Report>) ->
     Some(asker)
 }
 
-fn forced_command(is_old: bool) -> Report {
+fn forced_command(is_old: bool) -> TaskReport {
     let text = "the witness can forget which node has the current data if it loses power, because its line in \
          authorized_keys is from an earlier version. Run: systole witness setup";
     if is_old {
-        Report::Found(Finding::new(FindingKind::WitnessKey, text))
+        TaskReport::Found(Finding::new(FindingKind::WitnessKey, text))
     } else {
-        Report::Mended(FindingKind::WitnessKey.into())
+        TaskReport::Resolved(FindingKind::WitnessKey.into())
     }
 }

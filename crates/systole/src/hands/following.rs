@@ -1,18 +1,18 @@
 //! Runs the leader check of a group that follows an external leader, and reports changes to the heart process.
 
-use super::agent::process::{Call, Turn, exit_words};
+use super::agent::process::{ProcessLock, ProgramCall, describe_exit};
 use super::task::Task;
-use super::watching::{answer, status};
-use super::work::Report;
+use super::watching::{http_request, parse_status_line};
+use super::work::TaskReport;
 use crate::machine::listening;
 use crate::text::clean;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use systole_config::Group;
-use systole_config::watching::{Check, Url};
-use systole_core::{GroupId, Input, Lead};
+use systole_config::ResourceGroup;
+use systole_config::watching::{CheckSpec, CheckUrl};
+use systole_core::{GroupId, Input, LeaderState};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
@@ -29,75 +29,83 @@ const PAGE_MAX: u64 = 64 * 1024;
 const REWORDED: Duration = Duration::from_secs(10);
 
 /// Starts the leader check, if the group has one.
-pub fn begin(group: &Group, reports: &UnboundedSender<Report>) -> Option<Task> {
+pub fn begin(group: &ResourceGroup, reports: &UnboundedSender<TaskReport>) -> Option<Task> {
     let what = group.follow.clone()?;
     Some(Task::spawn(follow(group.id, what, reports.clone())))
 }
 
-async fn follow(group: GroupId, what: Check, reports: UnboundedSender<Report>) {
-    let mut told: Option<(Lead, String, Instant)> = None;
+async fn follow(group: GroupId, what: CheckSpec, reports: UnboundedSender<TaskReport>) {
+    let mut told: Option<(LeaderState, String, Instant)> = None;
     loop {
         let (lead, said) = match &what {
-            Check::Cmd(path) => program(path).await,
-            Check::Http(url) => page(url).await,
+            CheckSpec::Cmd(path) => program(path).await,
+            CheckSpec::Http(url) => page(url).await,
             // The configuration parser rejects other kinds.
-            other => (Lead::Unclear, format!("{other} cannot be used as a leader check")),
+            other => (LeaderState::Unclear, format!("{other} cannot be used as a leader check")),
         };
         let said = clean(&said, 500);
-        let known = |(before, words, at): &(Lead, String, Instant)| {
+        let known = |(before, words, at): &(LeaderState, String, Instant)| {
             *before == lead && (*words == said || at.elapsed() < REWORDED)
         };
         if !told.as_ref().is_some_and(known) {
             told = Some((lead, said.clone(), Instant::now()));
             // Sending fails only after the main loop has exited.
-            let _ = reports.send(Report::News(Input::Followed { group, lead, said }));
+            let _ = reports.send(TaskReport::Input(Input::LeaderChecked { group, lead, said }));
         }
         sleep(PERIOD).await;
     }
 }
 
-async fn page(url: &Url) -> (Lead, String) {
+async fn page(url: &CheckUrl) -> (LeaderState, String) {
     let page = format!("http://{url}");
     let asked = async {
-        let (line, rest) = answer(connect(url).await?, "GET", url).await?;
+        let (line, rest) = http_request(connect(url).await?, "GET", url).await?;
         let _ = rest.take(PAGE_MAX).read_to_end(&mut Vec::new()).await;
         std::io::Result::Ok(line)
     };
     let line = match timeout(DEADLINE, asked).await {
-        Err(_) => return (Lead::Unclear, format!("no answer from {page} within {DEADLINE:?}")),
-        Ok(Err(error)) => return (Lead::Unclear, format!("no answer from {page}: {error}")),
+        Err(_) => return (LeaderState::Unclear, format!("no answer from {page} within {DEADLINE:?}")),
+        Ok(Err(error)) => return (LeaderState::Unclear, format!("no answer from {page}: {error}")),
         Ok(Ok(line)) => line,
     };
-    match status(&line) {
-        None => (Lead::Unclear, format!("{page} did not send an HTTP response")),
-        Some((200, answer)) => (Lead::Here, format!("{page} answers {answer}")),
-        Some((_, answer)) => (Lead::NotHere, format!("{page} answers {answer}, expected 200")),
+    match parse_status_line(&line) {
+        None => (LeaderState::Unclear, format!("{page} did not send an HTTP response")),
+        Some((200, answer)) => (LeaderState::Here, format!("{page} answers {answer}")),
+        Some((_, answer)) => (LeaderState::NotHere, format!("{page} answers {answer}, expected 200")),
     }
 }
 
 /// Connects to the URL. All nodes share one configuration, so it names 127.0.0.1 even if the server binds only to the
 /// node's own address. That address is tried if loopback refuses.
-async fn connect(url: &Url) -> std::io::Result<TcpStream> {
+async fn connect(url: &CheckUrl) -> std::io::Result<TcpStream> {
     let own = url.host == "localhost" || url.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
     match TcpStream::connect((url.host.as_str(), url.port)).await {
         Err(error) if own && error.kind() == ErrorKind::ConnectionRefused => {
-            TcpStream::connect(listening::place(url.port).ok_or(error)?).await
+            TcpStream::connect(listening::address_on_port(url.port).ok_or(error)?).await
         }
         connected => connected,
     }
 }
 
 /// Runs a check program. As with `grep`, exit code 0 means yes, 1 means no, and anything else is an error.
-async fn program(path: &Path) -> (Lead, String) {
-    match Call::plain(path.to_owned(), [""; 0], DEADLINE).run(&Turn::default()).await {
-        Err(error) => (Lead::Unclear, format!("{}: {error}", path.display())),
+async fn program(path: &Path) -> (LeaderState, String) {
+    match ProgramCall::plain(path.to_owned(), [""; 0], DEADLINE).run(&ProcessLock::default()).await {
+        Err(error) => (LeaderState::Unclear, format!("{}: {error}", path.display())),
         Ok(finished) => {
             let lead = match finished.status.code() {
-                Some(0) => Lead::Here,
-                Some(1) => Lead::NotHere,
-                _ => Lead::Unclear,
+                Some(0) => LeaderState::Here,
+                Some(1) => LeaderState::NotHere,
+                _ => LeaderState::Unclear,
             };
-            (lead, format!("{} ended with {}{}", path.display(), exit_words(finished.status), finished.output.said()))
+            (
+                lead,
+                format!(
+                    "{} ended with {}{}",
+                    path.display(),
+                    describe_exit(finished.status),
+                    finished.output.error_suffix()
+                ),
+            )
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The open findings of this node: the single source for `status`, the status page, metrics and notifications.
 //!
-//! To add a finding, send [`Report::Found`](super::work::Report) where the problem arises, and `Report::Mended` when it
+//! To add a finding, send [`Report::NodeFindings`](super::work::Report) where the problem arises, and `Report::Mended` when it
 //! is resolved. The heart process uses `Hands::found`. Both also reach the log and the history. See verdict.rs for
 //! problems derived from the core's status.
 
-use super::work::Source;
+use super::work::FindingSource;
 use crate::protocol::ServiceState::{Starting, Stopping};
-use crate::protocol::{Detail, Finding, FindingKey, Found, Service};
+use crate::protocol::{Finding, FindingDetail, FindingKey, NodeFindings, ServiceFinding};
 use crate::time::ms;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -16,23 +16,25 @@ const LONG_MS: u64 = 10_000;
 
 /// The open findings of this node.
 #[derive(Debug, Clone, Default)]
-pub struct Picture {
-    pub found: Found,
+pub struct OpenFindings {
+    pub found: NodeFindings,
     /// The list from each monitor, and when it last changed.
-    listed: BTreeMap<Source, (Instant, Vec<Detail>)>,
+    listed: BTreeMap<FindingSource, (Instant, Vec<FindingDetail>)>,
 }
 
-impl Picture {
+impl OpenFindings {
     /// Starts with the findings of the heart process.
-    pub fn of(findings: Vec<Finding>) -> Picture {
-        Picture { found: Found { findings }, listed: BTreeMap::new() }
+    pub fn of(findings: Vec<Finding>) -> OpenFindings {
+        OpenFindings { found: NodeFindings { findings }, listed: BTreeMap::new() }
     }
 
     /// Returns the current findings, with up-to-date durations.
-    pub fn told(&self) -> Found {
+    pub fn snapshot(&self) -> NodeFindings {
         let aged = |mut detail, since: &Instant| {
-            if let Detail::Service(Service { state: Starting { for_ms, .. } | Stopping { for_ms, .. }, .. }) =
-                &mut detail
+            if let FindingDetail::Service(ServiceFinding {
+                state: Starting { for_ms, .. } | Stopping { for_ms, .. },
+                ..
+            }) = &mut detail
             {
                 *for_ms = Some(ms(since.elapsed())).filter(|age| *age >= LONG_MS)?;
             }
@@ -40,11 +42,11 @@ impl Picture {
         };
         let listed =
             self.listed.values().flat_map(|(since, all)| all.iter().filter_map(|one| aged(one.clone(), since)));
-        Found { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
+        NodeFindings { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
     }
 
     /// Replaces the list from one monitor.
-    pub fn list(&mut self, source: Source, all: Vec<Detail>) {
+    pub fn list(&mut self, source: FindingSource, all: Vec<FindingDetail>) {
         if all.is_empty() {
             self.listed.remove(&source);
         } else if self.listed.get(&source).is_none_or(|(_, known)| *known != all) {
@@ -77,11 +79,11 @@ impl Picture {
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
 async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
-    let (mut picture, group) = (Picture::default(), systole_core::GroupId(1));
-    let service = Service { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
+    let (mut picture, group) = (OpenFindings::default(), systole_core::GroupId(1));
+    let service = ServiceFinding { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
     for expected in [None, Some("shop has been starting for 12 s")] {
-        picture.list(Source::Job((group, 0)), vec![Detail::Service(service.clone())]);
+        picture.list(FindingSource::Job((group, 0)), vec![FindingDetail::Service(service.clone())]);
         tokio::time::advance(std::time::Duration::from_secs(6)).await;
-        assert_eq!(picture.told().findings.first().map(|finding| finding.text.as_str()), expected);
+        assert_eq!(picture.snapshot().findings.first().map(|finding| finding.text.as_str()), expected);
     }
 }

@@ -3,17 +3,17 @@
 
 mod book;
 
-use super::asides::{Aside, Others};
-use super::keeping::Keeping;
-use super::news::{Fact, Words};
-use super::work::Report;
-use crate::bridge::{Begin, ToHeart};
-use crate::protocol::Story;
-use crate::state::{Directory, Found, Store, Writer};
-use book::{Book, GROUP};
+use super::asides::{PeerMessage, PeerSender};
+use super::keeping::StateFileWriter;
+use super::news::{EventFormatter, ReportedEvent};
+use super::work::TaskReport;
+use crate::bridge::{StartupMessage, ToHeart};
+use crate::protocol::HistoryExcerpt;
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess};
+use book::{GROUP, HistoryEntries};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use systole_core::{Body, Event, NodeName};
+use systole_core::{Event, MessageBody, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -21,16 +21,16 @@ use tokio::sync::watch;
 /// The file is in the state directory, because the events before a power failure matter most.
 const FILE: &str = "history";
 /// The most entries sent to a peer.
-const TOLD: usize = 150;
+const SENT_MAX: usize = 150;
 /// The delays before the three announcements of a new entry. Any of them may be lost.
 const AGAIN: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
 
 /// The history and its state file.
 #[derive(Debug)]
-pub struct History {
-    words: Words,
-    known: Arc<Mutex<Book>>,
-    keeping: Mutex<Keeping>,
+pub struct EventHistory {
+    words: EventFormatter,
+    known: Arc<Mutex<HistoryEntries>>,
+    keeping: Mutex<StateFileWriter>,
     newest: watch::Sender<u64>,
 }
 
@@ -38,28 +38,32 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl History {
+impl EventHistory {
     /// Loads the history from disk. An unreadable file counts as empty.
-    pub fn open(begin: &Begin, to_heart: UnboundedSender<ToHeart>, notes: UnboundedSender<Report>) -> Arc<History> {
-        let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
+    pub fn open(
+        begin: &StartupMessage,
+        to_heart: UnboundedSender<ToHeart>,
+        notes: UnboundedSender<TaskReport>,
+    ) -> Arc<EventHistory> {
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
         let book = match store.read(FILE) {
-            Found::Bytes(bytes) => Book::read(&bytes),
-            Found::Absent | Found::Unreadable(_) => Book::default(),
+            FileContent::Bytes(bytes) => HistoryEntries::read(&bytes),
+            FileContent::Absent | FileContent::Unreadable(_) => HistoryEntries::default(),
         };
         let newest = watch::Sender::new(book.newest());
-        tokio::spawn(spread(newest.subscribe(), Others::of(&begin.configuration.core, to_heart)));
-        let keeping = Mutex::new(Keeping::start(store, FILE, "cannot save the history", notes));
+        tokio::spawn(announce(newest.subscribe(), PeerSender::of(&begin.configuration.core, to_heart)));
+        let keeping = Mutex::new(StateFileWriter::start(store, FILE, "cannot save the history", notes));
         let known = Arc::new(Mutex::new(book));
-        Arc::new(History { words: Words::new(&begin.configuration), known, keeping, newest })
+        Arc::new(EventHistory { words: EventFormatter::new(&begin.configuration), known, keeping, newest })
     }
 
     /// Appends an event.
-    pub fn told(&self, at_ms: u64, fact: &Fact) {
+    pub fn record(&self, at_ms: u64, fact: &ReportedEvent) {
         let mut fact = fact.clone();
         let key = match &mut fact {
-            Fact::Event(Event::Group { key, .. } | Event::BothHold { key, .. } | Event::HeldDown { key, .. }) => {
-                Some(std::mem::replace(key, GROUP.to_owned()))
-            }
+            ReportedEvent::Event(
+                Event::Group { key, .. } | Event::SplitBrain { key, .. } | Event::HeldDown { key, .. },
+            ) => Some(std::mem::replace(key, GROUP.to_owned())),
             _ => None,
         };
         let Some((_, text)) = self.words.of(&fact) else { return };
@@ -72,13 +76,13 @@ impl History {
         drop(known);
         // Serialise lazily, because thousands of events may arrive at once.
         let known = Arc::clone(&self.known);
-        locked(&self.keeping).keep(move || locked(&known).text());
+        locked(&self.keeping).save(move || locked(&known).text());
         self.newest.send_replace(number);
     }
 
     /// Records a peer's newest entry number. Returns false for any other message.
-    pub fn heard(&self, from: &NodeName, body: &Body) -> bool {
-        let Some(Aside::Newest(number)) = Aside::of(body) else { return false };
+    pub fn receive(&self, from: &NodeName, body: &MessageBody) -> bool {
+        let Some(PeerMessage::Newest(number)) = PeerMessage::of(body) else { return false };
         let mut known = locked(&self.known);
         let newest = known.heard.entry(from.clone()).or_default();
         *newest = number.max(*newest);
@@ -86,10 +90,10 @@ impl History {
     }
 
     /// The newest entries.
-    pub fn story(&self) -> Story {
+    pub fn recent_entries(&self) -> HistoryExcerpt {
         let known = locked(&self.known);
-        let skipped = known.entries.len().saturating_sub(TOLD);
-        Story { now_ms: wall_ms(), entries: known.entries.iter().skip(skipped).cloned().collect() }
+        let skipped = known.entries.len().saturating_sub(SENT_MAX);
+        HistoryExcerpt { now_ms: wall_ms(), entries: known.entries.iter().skip(skipped).cloned().collect() }
     }
 
     /// Waits up to `within` for pending writes.
@@ -99,7 +103,7 @@ impl History {
 }
 
 /// Announces the newest entry number to the peers.
-async fn spread(mut newest: watch::Receiver<u64>, others: Others) {
+async fn announce(mut newest: watch::Receiver<u64>, others: PeerSender) {
     while newest.changed().await.is_ok() {
         for pause in AGAIN {
             // A newer number supersedes the remaining repeats.
@@ -108,7 +112,7 @@ async fn spread(mut newest: watch::Receiver<u64>, others: Others) {
                 break;
             }
             let number = *newest.borrow();
-            others.hear(&Aside::Newest(number));
+            others.send(&PeerMessage::Newest(number));
         }
     }
 }

@@ -1,22 +1,22 @@
 //! Resolves the host names in ha.cf and persists their addresses. The heart process uses them when DNS is down, and for
 //! names that only `getent` resolves, because it must not start programs.
 
-use crate::bridge::Begin;
+use crate::bridge::StartupMessage;
 use crate::media::resolve;
-use crate::media::witness::Place;
+use crate::media::witness::WitnessEndpoint;
 use crate::state::addresses;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use systole_config::{Configuration, GATEWAY, Medium};
+use systole_config::{Configuration, GATEWAY, LinkConfig};
 
 /// The pause between lookups doubles from the first to the longest: after a boot the name service may need a moment.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
-pub(super) fn start(begin: &Begin) {
-    let witness = Place::of(&begin.configuration);
+pub(super) fn start(begin: &StartupMessage) {
+    let witness = WitnessEndpoint::of(&begin.configuration);
     let (names, state_dir) = (names(&begin.configuration, witness.as_ref()), begin.state_dir.clone());
     if names.is_empty() {
         return;
@@ -35,9 +35,9 @@ pub(super) fn start(begin: &Begin) {
     let _ = std::thread::Builder::new().name("host-names".into()).spawn(work);
 }
 
-fn names(configuration: &Configuration, witness: Option<&Place>) -> BTreeSet<String> {
-    let peers = configuration.media.iter().filter_map(|medium| match medium {
-        Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. } => Some(host),
+fn names(configuration: &Configuration, witness: Option<&WitnessEndpoint>) -> BTreeSet<String> {
+    let peers = configuration.links.iter().filter_map(|medium| match medium {
+        LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => Some(host),
         _ => None,
     });
     let pings = configuration.pings.iter().flat_map(|ping| &ping.hosts);

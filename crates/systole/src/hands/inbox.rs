@@ -3,38 +3,38 @@
 
 mod peers;
 
-use super::PATIENCE;
-use super::asks::{Asks, Request};
-use super::comparing::Comparing;
-use super::decisions::Decisions;
-use super::fence::Fences;
+use super::FLUSH_TIMEOUT;
+use super::asks::{HeartRequest, PendingRequests};
+use super::comparing::PeerExchange;
+use super::decisions::DecisionLog;
+use super::fence::FenceManager;
 use super::folder;
-use super::found::Picture;
-use super::history::History;
+use super::found::OpenFindings;
+use super::history::EventHistory;
 use super::hooks::Hooks;
-use super::keeping::Keeping;
-use super::keys::Proves;
-use super::log::Log;
-use super::memory::Memory;
-use super::network::{ArpSuppression, Neighbours};
-use super::news::{Fact, Words};
-use super::notices::Notices;
-use super::pauses::Pauses;
+use super::keeping::StateFileWriter;
+use super::keys::KeyReloader;
+use super::log::DaemonLog;
+use super::memory::IdentityPersister;
+use super::network::{ArpSuppression, NeighbourMonitor};
+use super::news::{EventFormatter, ReportedEvent};
+use super::notices::Notifications;
+use super::pauses::MaintenanceFile;
 use super::readiness::Readiness;
-use super::record::Record;
-use super::rule::Rule;
-use super::silences::Silences;
+use super::record::RecordingQueue;
+use super::rule::QuorumFiles;
+use super::silences::GapStatistics;
 use super::split_brain::SplitBrains;
 use super::witness_host::WitnessHost;
-use super::work::Report;
-use crate::bridge::{self, Errand, LINE_MAX, Level, ToHands, ToHeart};
+use super::work::TaskReport;
+use crate::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, ToHeart};
 use crate::protocol::{Finding, FindingKey, lines};
-use crate::state::peers::Heard;
+use crate::state::peers::StoredPeer;
 use crate::text::clean;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{Ask, Event, GroupId, Input, Message, NodeName};
+use systole_core::{ClusterRequest, Event, GroupId, Input, Message, NodeName};
 use systole_sys::wait::wall_ms;
 use tokio::io::BufReader;
 use tokio::net::unix::OwnedReadHalf;
@@ -47,8 +47,8 @@ const GOODBYE: Duration = Duration::from_secs(10);
 
 /// An input that the caller must handle.
 #[derive(Debug)]
-pub enum Next {
-    Errand(Errand),
+pub enum InboxEvent {
+    GroupRequest(GroupRequest),
     /// The heart process is exiting cleanly.
     End,
     /// The heart process exited unexpectedly.
@@ -60,64 +60,64 @@ pub enum Next {
 pub struct Inbox {
     /// The pid of the heart process.
     pub heart: u32,
-    pub log: Log,
-    pub words: Words,
-    pub asks: Asks,
+    pub log: DaemonLog,
+    pub words: EventFormatter,
+    pub asks: PendingRequests,
     pub hooks: Hooks,
-    pub memory: Memory,
-    pub silences: Silences,
-    pub pauses: Pauses,
-    pub periods: Keeping,
+    pub memory: IdentityPersister,
+    pub silences: GapStatistics,
+    pub pauses: MaintenanceFile,
+    pub periods: StateFileWriter,
     pub readiness: Readiness,
-    pub record: Record,
-    pub rule: Rule,
+    pub record: RecordingQueue,
+    pub rule: QuorumFiles,
     pub split_brains: SplitBrains,
     /// The request queue of the witness store.
-    pub folder: Option<Sender<folder::Errand>>,
+    pub folder: Option<Sender<folder::StoreRequest>>,
     pub witness_host: WitnessHost,
-    pub fences: Fences,
+    pub fences: FenceManager,
     /// `None` once the heart process has exited.
     pub bridge: Option<BufReader<OwnedReadHalf>>,
     pub unfinished: Vec<u8>,
     pub to_heart: UnboundedSender<ToHeart>,
-    pub reports: UnboundedReceiver<Report>,
+    pub reports: UnboundedReceiver<TaskReport>,
     /// The findings that a status request reads.
-    pub found: watch::Sender<Picture>,
+    pub found: watch::Sender<OpenFindings>,
     /// Exchanges configuration and history with the peers.
-    pub comparing: Arc<Comparing>,
-    pub proves: Arc<Proves>,
+    pub comparing: Arc<PeerExchange>,
+    pub proves: Arc<KeyReloader>,
     /// The other machines on the networks.
-    pub neighbours: Neighbours,
+    pub neighbours: NeighbourMonitor,
     pub arp_suppression: ArpSuppression,
-    pub history: Arc<History>,
-    pub notices: Notices,
+    pub history: Arc<EventHistory>,
+    pub notices: Notifications,
     /// For `systole why`.
-    pub decisions: Arc<Decisions>,
-    pub requests: Receiver<Request>,
+    pub decisions: Arc<DecisionLog>,
+    pub requests: Receiver<HeartRequest>,
     pub signals: Vec<(&'static str, Signal)>,
     /// The goodbye to send if the heart process crashes, and its session id.
     pub last_words: (Vec<Message>, u64),
     /// The peers that reported a crash of their heart process, and when.
     pub died: BTreeMap<NodeName, Instant>,
     /// Requests that arrived before the process was ready for them.
-    pub held: VecDeque<Errand>,
+    pub held: VecDeque<GroupRequest>,
 }
 
 impl Inbox {
     /// Dispatches input until there is some that the caller must handle. Cancel safe.
-    pub async fn next(&mut self) -> Next {
+    pub async fn next(&mut self) -> InboxEvent {
         loop {
-            let settles_at = self.log.settles_at().map(tokio::time::Instant::from_std);
+            let settles_at = self.log.repeats_due_at().map(tokio::time::Instant::from_std);
             tokio::select! {
                 line = read(&mut self.bridge, &mut self.unfinished) => {
-                    if let Some(next) = self.heart_said(line) {
+                    if let Some(next) = self.handle_line(line) {
                         return next;
                     }
                 }
-                Some(report) = self.reports.recv() => self.reported(report),
-                Some(request) = self.requests.recv() => self.asked(request),
+                Some(report) = self.reports.recv() => self.handle_report(report),
+                Some(request) = self.requests.recv() => self.handle_request(request),
                 name = signalled(&mut self.signals) => self.signal(name),
-                () = sleep_until(settles_at) => self.log.settle(std::time::Instant::now()),
+                () = sleep_until(settles_at) => self.log.flush_repeats(std::time::Instant::now()),
             }
         }
     }
@@ -126,200 +126,201 @@ impl Inbox {
     ///
     /// # Errors
     /// Returns how the heart process exited, if it does so first.
-    pub async fn beside<T>(&mut self, future: impl Future<Output = T>) -> Result<T, Next> {
+    pub async fn dispatch_during<T>(&mut self, future: impl Future<Output = T>) -> Result<T, InboxEvent> {
         let mut future = std::pin::pin!(future);
         loop {
             tokio::select! {
                 value = &mut future => return Ok(value),
                 next = self.next() => match next {
-                    Next::End | Next::HeartDied => return Err(next),
-                    Next::Errand(errand) => self.held.push_back(errand),
+                    InboxEvent::End | InboxEvent::HeartDied => return Err(next),
+                    InboxEvent::GroupRequest(errand) => self.held.push_back(errand),
                 },
             }
         }
     }
 
     /// Flushes and closes the state files. Later changes are not persisted.
-    pub async fn write_down(&mut self) {
-        self.memory.close(PATIENCE).await;
-        self.silences.close(PATIENCE);
-        self.pauses.close(PATIENCE);
-        self.split_brains.close(PATIENCE);
-        self.readiness.close(PATIENCE);
-        self.periods.close(PATIENCE);
-        self.history.close(PATIENCE);
-        self.record.close(PATIENCE);
+    pub async fn flush_state(&mut self) {
+        self.memory.close(FLUSH_TIMEOUT).await;
+        self.silences.close(FLUSH_TIMEOUT);
+        self.pauses.close(FLUSH_TIMEOUT);
+        self.split_brains.close(FLUSH_TIMEOUT);
+        self.readiness.close(FLUSH_TIMEOUT);
+        self.periods.close(FLUSH_TIMEOUT);
+        self.history.close(FLUSH_TIMEOUT);
+        self.record.close(FLUSH_TIMEOUT);
     }
 
     /// Handles all queued reports.
-    pub fn empty_reports(&mut self) {
+    pub fn drain_reports(&mut self) {
         while let Ok(report) = self.reports.try_recv() {
-            self.reported(report);
+            self.handle_report(report);
         }
     }
 
-    fn heart_said(&mut self, line: std::io::Result<Option<Vec<u8>>>) -> Option<Next> {
+    fn handle_line(&mut self, line: std::io::Result<Option<Vec<u8>>>) -> Option<InboxEvent> {
         let line = match line {
             Ok(Some(line)) => line,
             Ok(None) => return self.heart_died(),
             Err(error) => {
-                self.log.say(Level::Error, &format!("The connection to the heart process failed: {error}"));
+                self.log.line(LogLevel::Error, &format!("The connection to the heart process failed: {error}"));
                 return self.heart_died();
             }
         };
         if let Some(entry) = bridge::recorded(&line) {
             if let Some(lost) = self.record.take(entry) {
-                self.tell_heart(ToHeart::RecordAgain { lost });
+                self.send_to_heart(ToHeart::RecordAgain { lost });
             }
             return None;
         }
         match serde_json::from_slice::<ToHands>(&line) {
-            Ok(message) => self.settle(message),
+            Ok(message) => self.handle_message(message),
             Err(error) => {
                 let text = clean(&String::from_utf8_lossy(&line), 200);
-                self.log.say(Level::Error, &format!("Cannot parse a message from the heart process ({error}): {text}"));
+                self.log
+                    .line(LogLevel::Error, &format!("Cannot parse a message from the heart process ({error}): {text}"));
                 None
             }
         }
     }
 
-    fn settle(&mut self, message: ToHands) -> Option<Next> {
+    fn handle_message(&mut self, message: ToHands) -> Option<InboxEvent> {
         match message {
-            ToHands::Errand(errand) => return Some(Next::Errand(errand)),
+            ToHands::GroupRequest(errand) => return Some(InboxEvent::GroupRequest(errand)),
             ToHands::Examine { node, addresses, span_ms } => {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
-            ToHands::Pulse { node, links, addresses } => self.take_pulse(node, links, addresses),
-            ToHands::Folder { create } => self.ask_folder(folder::Errand::Row(create)),
-            ToHands::Challenge { step } => self.ask_folder(folder::Errand::Challenge(step)),
-            ToHands::Right { copy, number } => self.ask_folder(folder::Errand::Right { copy, number }),
-            ToHands::Fence { node, shoot } => self.fences.ask(node, shoot),
-            ToHands::RememberRule(agreed) => self.rule.keep(agreed),
-            ToHands::RememberRights(records) => self.rule.keep_rights(records),
-            ToHands::LookOutside { interfaces, nodes } => self.neighbours.look_on(interfaces, nodes),
-            ToHands::End => return Some(Next::End),
-            ToHands::LastWords { messages, life } => self.last_words = (messages, life),
+            ToHands::HostProbe { node, links, addresses } => self.start_host_probe(node, links, addresses),
+            ToHands::WitnessLease { create } => self.send_to_store(folder::StoreRequest::Row(create)),
+            ToHands::Challenge { step } => self.send_to_store(folder::StoreRequest::Challenge(step)),
+            ToHands::WriteGrant { copy, number } => self.send_to_store(folder::StoreRequest::Right { copy, number }),
+            ToHands::Fence { node, shoot } => self.fences.request(node, shoot),
+            ToHands::RememberRule(agreed) => self.rule.save_rule(agreed),
+            ToHands::RememberRights(records) => self.rule.save_grants(records),
+            ToHands::LookOutside { interfaces, nodes } => self.neighbours.report_reachability(interfaces, nodes),
+            ToHands::End => return Some(InboxEvent::End),
+            ToHands::CrashGoodbye { messages, life } => self.last_words = (messages, life),
             ToHands::Lines { from, body } => self.heard_from_peer(from, body),
-            ToHands::Keys { read } => self.proves.heard(read),
-            ToHands::Hello => self.tell_heart(ToHeart::Here),
+            ToHands::Keys { read } => self.proves.record_result(read),
+            ToHands::Hello => self.send_to_heart(ToHeart::Here),
             ToHands::Decided { group, decision } => self.decisions.decided(group, &decision),
-            ToHands::Tell { at_ms, event } => {
-                self.decisions.told(at_ms, &event);
-                self.tell(at_ms, &event);
+            ToHands::Event { at_ms, event } => {
+                self.decisions.record_event(at_ms, &event);
+                self.publish_event(at_ms, &event);
             }
-            ToHands::Log { level, text } => self.log.say(level, &text),
-            ToHands::Resolved { about } => self.mended(&about),
+            ToHands::Log { level, text } => self.log.line(level, &text),
+            ToHands::Resolved { about } => self.resolve_finding(&about),
             ToHands::Digest(digest) => self.comparing.answer_by(digest),
             ToHands::Found(finding) => self.found(finding),
             ToHands::Answer { id, answer } => {
                 if !self.asks.answered(id, answer) {
-                    self.log.say(
-                        Level::Debug,
+                    self.log.line(
+                        LogLevel::Debug,
                         &format!("Ignored a response to unknown request {} from the daemon's main process.", id.0),
                     );
                 }
             }
             ToHands::Remember { generation } => {
-                self.log.say(Level::Info, &format!("Heartbeat generation: {generation}"));
+                self.log.line(LogLevel::Info, &format!("Heartbeat generation: {generation}"));
                 self.memory.remember(generation);
             }
             ToHands::RememberPeer { node, generation: life, sequence: number, unstopped } => {
-                self.memory.remember_peer(node, Heard { life, number, unstopped });
+                self.memory.remember_peer(node, StoredPeer { life, number, unstopped });
             }
-            ToHands::RememberPause { pause } => self.pauses.keep(&pause),
-            ToHands::RememberPeriods(all) => self.periods.keep(move || serde_json::to_string(&all).unwrap_or_default()),
+            ToHands::RememberPause { pause } => self.pauses.save(&pause),
+            ToHands::RememberPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
             ToHands::RememberGaps { node, observed } => self.observed_gaps(node, observed),
             ToHands::Begin(_) => {
-                self.log.say(Level::Error, "Ignored a duplicate start-up message from the daemon's main process.")
+                self.log.line(LogLevel::Error, "Ignored a duplicate start-up message from the daemon's main process.")
             }
         }
         None
     }
 
-    fn take_pulse(
+    fn start_host_probe(
         &mut self,
         node: systole_core::NodeName,
         links: Vec<systole_core::LinkName>,
         addresses: Vec<std::net::IpAddr>,
     ) {
         self.witness_host.peer_has(&addresses);
-        self.neighbours.take_pulse(node, links, addresses);
+        self.neighbours.set_host_probe(node, links, addresses);
     }
 
-    fn ask_folder(&self, errand: folder::Errand) {
+    fn send_to_store(&self, errand: folder::StoreRequest) {
         let _ = self.folder.as_ref().map(|folder| folder.try_send(errand));
     }
 
     /// Passes an event to all its listeners.
-    fn tell(&mut self, at_ms: u64, event: &Event) {
-        self.log.tell(at_ms, event);
-        self.hooks.told(event);
-        if let Event::BothHold { group, node, .. } = event {
+    fn publish_event(&mut self, at_ms: u64, event: &Event) {
+        self.log.event(at_ms, event);
+        self.hooks.handle_event(event);
+        if let Event::SplitBrain { group, node, .. } = event {
             self.split_brains.seen(*group, node.clone(), at_ms);
         }
         let mut died = |node: &NodeName| self.died.remove(node).is_some_and(|at| at.elapsed() < GOODBYE);
         match event {
-            Event::PeerLeft { node } if died(node) => self.tell_people(at_ms, Fact::Died(node.clone())),
-            _ => self.tell_people(at_ms, event.clone().into()),
+            Event::PeerLeft { node } if died(node) => self.record_and_notify(at_ms, ReportedEvent::Died(node.clone())),
+            _ => self.record_and_notify(at_ms, event.clone().into()),
         }
     }
 
-    fn tell_people(&mut self, at_ms: u64, fact: Fact) {
-        self.history.told(at_ms, &fact);
-        self.notices.told(at_ms, fact);
+    fn record_and_notify(&mut self, at_ms: u64, fact: ReportedEvent) {
+        self.history.record(at_ms, &fact);
+        self.notices.add_event(at_ms, fact);
     }
 
-    fn heart_died(&mut self) -> Option<Next> {
+    fn heart_died(&mut self) -> Option<InboxEvent> {
         self.bridge = None;
         self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
-        Some(Next::HeartDied)
+        Some(InboxEvent::HeartDied)
     }
 
-    fn reported(&mut self, report: Report) {
+    fn handle_report(&mut self, report: TaskReport) {
         match report {
-            Report::News(input) => self.tell_heart(ToHeart::News(input)),
-            Report::Placed { group, interfaces, lacks } => {
-                self.tell_heart(ToHeart::Placed { group, interfaces, lacks });
+            TaskReport::Input(input) => self.send_to_heart(ToHeart::Input(input)),
+            TaskReport::Placed { group, interfaces, lacks } => {
+                self.send_to_heart(ToHeart::Placed { group, interfaces, lacks });
             }
-            Report::Readdressed(interface) => self.tell_heart(ToHeart::Readdressed { interface }),
-            Report::Reached { group, stage } => self.decisions.reached(group, stage),
-            Report::Note { level, text } => self.log.say(level, &text),
-            Report::Told(event) => self.tell(wall_ms(), &event),
-            Report::Listed(source, all) => self.found.send_modify(|picture| picture.list(source, all)),
-            Report::Found(finding) => self.found(finding),
-            Report::Mended(about) => self.mended(&about),
+            TaskReport::Readdressed(interface) => self.send_to_heart(ToHeart::Readdressed { interface }),
+            TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
+            TaskReport::Log { level, text } => self.log.line(level, &text),
+            TaskReport::Event(event) => self.publish_event(wall_ms(), &event),
+            TaskReport::Listed(source, all) => self.found.send_modify(|picture| picture.list(source, all)),
+            TaskReport::Found(finding) => self.found(finding),
+            TaskReport::Resolved(about) => self.resolve_finding(&about),
         }
     }
 
     fn found(&mut self, finding: Finding) {
-        let level = if finding.remark { Level::Warn } else { Level::Error };
+        let level = if finding.remark { LogLevel::Warn } else { LogLevel::Error };
         let mut new = false;
         self.found.send_modify(|picture| new = picture.add(finding.clone()));
         if new {
-            self.log.say(level, &finding.text);
-            self.tell_people(wall_ms(), Fact::Found(finding));
+            self.log.line(level, &finding.text);
+            self.record_and_notify(wall_ms(), ReportedEvent::Found(finding));
         }
     }
 
-    fn mended(&mut self, about: &FindingKey) {
+    fn resolve_finding(&mut self, about: &FindingKey) {
         let mut before = None;
         self.found.send_if_modified(|picture| {
             before = picture.remove(about);
             before.is_some()
         });
         if let Some(finding) = before {
-            self.log.say(Level::Info, &self.words.resolved(&finding));
-            self.tell_people(wall_ms(), Fact::Mended(finding));
+            self.log.line(LogLevel::Info, &self.words.resolved(&finding));
+            self.record_and_notify(wall_ms(), ReportedEvent::Resolved(finding));
         }
     }
 
-    fn asked(&mut self, request: Request) {
-        if request.ask != Ask::Status {
+    fn handle_request(&mut self, request: HeartRequest) {
+        if request.ask != ClusterRequest::Status {
             let what = serde_json::to_string(&request.ask).unwrap_or_default();
-            self.log.say(Level::Info, &format!("Request from {}: {what}", request.who));
+            self.log.line(LogLevel::Info, &format!("Request from {}: {what}", request.who));
         }
         if let Some((id, ask)) = self.asks.take(request) {
-            if let Ask::Cleanup { group } = &ask {
+            if let ClusterRequest::Cleanup { group } = &ask {
                 let group = group.as_deref().map(GroupId::of_key);
                 if self.split_brains.clean_up(group) {
                     self.asks.add_to_answer(id, "the record of the split brain is cleared");
@@ -328,16 +329,16 @@ impl Inbox {
                     self.asks.add_to_answer(id, "unreachable ports and addresses are ignored until they respond again");
                 }
             }
-            self.tell_heart(ToHeart::News(Input::Asked { id, ask }));
+            self.send_to_heart(ToHeart::Input(Input::Requested { id, ask }));
         }
         if self.bridge.is_none() {
             self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
         }
     }
 
-    /// Queues a message for the heart process. The queue needs no bound: there is at most one job per group, and `Asks`
+    /// Queues a message for the heart process. The queue needs no bound: there is at most one job per group, and `PendingRequests`
     /// limits the requests.
-    pub fn tell_heart(&self, message: ToHeart) {
+    pub fn send_to_heart(&self, message: ToHeart) {
         // The reading side detects a dead heart process.
         let _ = self.to_heart.send(message);
     }
@@ -350,7 +351,7 @@ impl Inbox {
         } else {
             "resources are still being stopped"
         };
-        self.log.say(Level::Debug, &format!("The hands process ignored {name}; {who}."));
+        self.log.line(LogLevel::Debug, &format!("The hands process ignored {name}; {who}."));
     }
 }
 

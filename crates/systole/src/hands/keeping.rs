@@ -1,9 +1,9 @@
 //! Rewrites one state file on a background thread, so that callers never wait for the disk. Only the newest content is
 //! written.
 
-use super::work::Report;
+use super::work::TaskReport;
 use crate::protocol::{Finding, FindingKey, FindingKind};
-use crate::state::{Directory, Disk, Store};
+use crate::state::{DiskDirectory, StateDisk, StateStore};
 use std::io::ErrorKind;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -14,23 +14,23 @@ const AWAITED_AGAIN: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(30);
 
 /// Lazily produces the content, and the report to send once it is on disk.
-type Text = Box<dyn FnOnce() -> (String, Option<Report>) + Send>;
+type LazyContent = Box<dyn FnOnce() -> (String, Option<TaskReport>) + Send>;
 
 /// The handle to the writer thread.
 #[derive(Debug)]
-pub struct Keeping {
-    writer: Option<Sender<Text>>,
+pub struct StateFileWriter {
+    writer: Option<Sender<LazyContent>>,
     ended: Option<Receiver<()>>,
 }
 
-impl Keeping {
+impl StateFileWriter {
     /// Starts the thread. `lost` begins the finding for a failed write, and states the consequence.
     pub fn start(
-        store: Store<Directory>,
+        store: StateStore<DiskDirectory>,
         file: &'static str,
         lost: &'static str,
-        notes: UnboundedSender<Report>,
-    ) -> Keeping {
+        notes: UnboundedSender<TaskReport>,
+    ) -> StateFileWriter {
         let (writer, texts) = channel();
         let (end, ended) = channel();
         let work = move || {
@@ -38,16 +38,16 @@ impl Keeping {
             drop(end);
         };
         let spawned = std::thread::Builder::new().name(file.into()).stack_size(128 * 1024).spawn(work);
-        Keeping { writer: spawned.is_ok().then_some(writer), ended: Some(ended) }
+        StateFileWriter { writer: spawned.is_ok().then_some(writer), ended: Some(ended) }
     }
 
     /// Queues new content. If several calls are pending, only the last closure runs.
-    pub fn keep(&self, text: impl FnOnce() -> String + Send + 'static) {
-        self.keep_then(text, None);
+    pub fn save(&self, text: impl FnOnce() -> String + Send + 'static) {
+        self.save_then(text, None);
     }
 
     /// Queues new content, and sends `then` once it is on disk.
-    pub fn keep_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<Report>) {
+    pub fn save_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<TaskReport>) {
         // If the thread could not be started, only persistence is lost.
         let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(|| (text(), then))));
     }
@@ -61,14 +61,14 @@ impl Keeping {
     }
 }
 
-fn write<D: Disk>(
-    store: &Store<D>,
+fn write<D: StateDisk>(
+    store: &StateStore<D>,
     (file, lost): (&str, &str),
-    texts: &Receiver<Text>,
-    notes: &UnboundedSender<Report>,
+    texts: &Receiver<LazyContent>,
+    notes: &UnboundedSender<TaskReport>,
 ) {
     // The content that could not be written, and the key of its finding.
-    let mut failed: Option<((String, Option<Report>), FindingKey)> = None;
+    let mut failed: Option<((String, Option<TaskReport>), FindingKey)> = None;
     loop {
         let next = match &failed {
             None => texts.recv().map_err(|_| RecvTimeoutError::Disconnected),
@@ -85,7 +85,7 @@ fn write<D: Disk>(
         }
         let report = match (written, told) {
             (Ok(()), None) => continue,
-            (Ok(()), Some(about)) => Report::Mended(about),
+            (Ok(()), Some(about)) => TaskReport::Resolved(about),
             (Err(error), _) => {
                 // A full disk is one finding, however many files it affects.
                 let whole = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem);
@@ -94,7 +94,7 @@ fn write<D: Disk>(
                 let text = format!(
                     "{lost}: {error}. Free disk space or repair the state directory; the write will be retried"
                 );
-                Report::Found(Finding::new(about, text))
+                TaskReport::Found(Finding::new(about, text))
             }
         };
         // The channel closes when the main loop exits.

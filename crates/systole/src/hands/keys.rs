@@ -3,7 +3,7 @@
 use crate::bridge::ToHeart;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::Protection;
+use systole_config::KeySummary;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 
@@ -21,26 +21,26 @@ pub enum KeyReloadError {
 
 /// The authentication state that the heart process last reported.
 #[derive(Debug)]
-pub struct Proves {
+pub struct KeyReloader {
     to_heart: UnboundedSender<ToHeart>,
-    protection: watch::Sender<Option<Protection>>,
+    protection: watch::Sender<Option<KeySummary>>,
     /// The result of the last reload.
     read: watch::Sender<Option<Result<(), KeyReloadError>>>,
 }
 
-impl Proves {
+impl KeyReloader {
     /// Starts with the protection that was configured at start-up.
-    pub fn new(protection: Option<Protection>, to_heart: UnboundedSender<ToHeart>) -> Arc<Proves> {
-        Arc::new(Proves { to_heart, protection: watch::Sender::new(protection), read: watch::Sender::new(None) })
+    pub fn new(protection: Option<KeySummary>, to_heart: UnboundedSender<ToHeart>) -> Arc<KeyReloader> {
+        Arc::new(KeyReloader { to_heart, protection: watch::Sender::new(protection), read: watch::Sender::new(None) })
     }
 
     /// Returns how heartbeats are currently authenticated.
-    pub fn protection(&self) -> Option<Protection> {
+    pub fn protection(&self) -> Option<KeySummary> {
         self.protection.borrow().clone()
     }
 
     /// Records the result of a reload.
-    pub fn heard(&self, read: Result<Option<Protection>, String>) {
+    pub fn record_result(&self, read: Result<Option<KeySummary>, String>) {
         let read = read.map(|protection| drop(self.protection.send_replace(protection)));
         self.read.send_replace(Some(read.map_err(KeyReloadError::Failed)));
     }
@@ -49,7 +49,7 @@ impl Proves {
     ///
     /// # Errors
     /// Fails if authkeys is invalid or the reload times out.
-    pub async fn read_anew(&self) -> Result<String, KeyReloadError> {
+    pub async fn reload(&self) -> Result<String, KeyReloadError> {
         let mut read = self.read.subscribe();
         // If the heart process has exited, the wait below times out.
         let _ = self.to_heart.send(ToHeart::ReadKeys);

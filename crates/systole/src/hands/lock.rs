@@ -1,6 +1,6 @@
 //! The lock in the run directory that lets only one hands process manage the resources of a node.
 
-use crate::seldom::Once;
+use crate::seldom::ReportOnce;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A wait for the lock is logged after this time.
 const QUIET: Duration = Duration::from_secs(1);
 /// The polling interval. flock has no timeout, and a thread blocked in it could not be cancelled.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Holds the lock until dropped. The kernel also releases it if the process dies.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub async fn take(run_dir: &Path, mut waiting: impl FnMut()) -> io::Result<Hands
     let path = run_dir.join("hands.lock");
     let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
     let begun = tokio::time::Instant::now();
-    let mut wait = Once::default();
+    let mut wait = ReportOnce::default();
     loop {
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => return Ok(HandsLock { _file: file }),
@@ -39,6 +39,6 @@ pub async fn take(run_dir: &Path, mut waiting: impl FnMut()) -> io::Result<Hands
         if begun.elapsed() >= QUIET && wait.begins() {
             waiting();
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

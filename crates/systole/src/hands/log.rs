@@ -10,12 +10,12 @@ mod syslog;
 #[cfg(test)]
 mod tests;
 
-use super::news::Words;
-use crate::bridge::{Begin, Level};
+use super::news::EventFormatter;
+use crate::bridge::{LogLevel, StartupMessage};
 use crate::text::clean;
-use limit::Limit;
-pub use line::Line;
-use outlet::{Outlet, Warn};
+use limit::RepeatLimiter;
+pub use line::LogLine;
+use outlet::{LogQueue, Warn};
 use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
@@ -28,29 +28,29 @@ use systole_sys::wait::wall_ms;
 /// Where syslog listens.
 const SYSLOG: &str = "/dev/log";
 
-/// The open log. Dropping it loses what is still queued; [`Log::close`] does not.
+/// The open log. Dropping it loses what is still queued; [`DaemonLog::close`] does not.
 #[derive(Debug)]
-pub struct Log {
-    outlets: Vec<Outlet>,
+pub struct DaemonLog {
+    outlets: Vec<LogQueue>,
     ended: Receiver<()>,
-    limit: Limit,
-    words: Words,
+    limit: RepeatLimiter,
+    words: EventFormatter,
     node: String,
     pid: u32,
 }
 
-impl Log {
+impl DaemonLog {
     /// Opens every target. A target that fails is reported once on standard error and retried with each line.
-    pub fn open(begin: &Begin) -> Log {
+    pub fn open(begin: &StartupMessage) -> DaemonLog {
         let warn: Warn = Arc::new(|text: &str| eprintln!("systole: {text}"));
-        Log::open_with(begin, Path::new(SYSLOG), &warn)
+        DaemonLog::open_with(begin, Path::new(SYSLOG), &warn)
     }
 
-    fn open_with(begin: &Begin, syslog: &Path, warn: &Warn) -> Log {
+    fn open_with(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> DaemonLog {
         let (end, ended) = channel();
         let outlets = targets(begin, syslog, warn).into_iter().filter_map(|target| {
             let name = target.name();
-            match Outlet::start(target, warn.clone(), end.clone()) {
+            match LogQueue::start(target, warn.clone(), end.clone()) {
                 Ok(outlet) => Some(outlet),
                 Err(error) => {
                     warn(&format!(
@@ -60,58 +60,58 @@ impl Log {
                 }
             }
         });
-        Log {
+        DaemonLog {
             outlets: outlets.collect(),
             ended,
-            limit: Limit::default(),
-            words: Words::new(&begin.configuration),
+            limit: RepeatLimiter::default(),
+            words: EventFormatter::new(&begin.configuration),
             node: begin.configuration.core.me.as_str().to_owned(),
             pid: begin.heart_pid,
         }
     }
 
     /// Logs a plain line now.
-    pub fn say(&mut self, level: Level, text: &str) {
+    pub fn line(&mut self, level: LogLevel, text: &str) {
         self.put(wall_ms(), level, text, None);
     }
 
     /// Logs an event.
-    pub fn tell(&mut self, at_ms: u64, event: &Event) {
+    pub fn event(&mut self, at_ms: u64, event: &Event) {
         let mut event_once = Some(event);
         for (level, text) in self.words.log(event, self.pid) {
             self.put(at_ms, level, &text, event_once.take());
         }
     }
 
-    /// Returns when [`Log::settle`] next has a repeat count to log.
-    pub fn settles_at(&self) -> Option<Instant> {
+    /// Returns when [`DaemonLog::flush_repeats`] next has a repeat count to log.
+    pub fn repeats_due_at(&self) -> Option<Instant> {
         self.limit.next_due()
     }
 
     /// Logs the repeat counts of suppressed lines whose window has ended.
-    pub fn settle(&mut self, now: Instant) {
+    pub fn flush_repeats(&mut self, now: Instant) {
         for (level, text) in self.limit.due(now) {
-            self.send(Line::new(wall_ms(), level, &text, None, &self.node, self.pid));
+            self.send(LogLine::new(wall_ms(), level, &text, None, &self.node, self.pid));
         }
     }
 
     /// Flushes the queues. Waits at most `within`, because a hung disk must not prevent the exit.
     pub fn close(mut self, within: Duration) {
-        self.settle(Instant::now() + limit::WINDOW);
+        self.flush_repeats(Instant::now() + limit::WINDOW);
         let until = Instant::now() + within;
         self.outlets.clear();
         while self.ended.recv_timeout(until.saturating_duration_since(Instant::now())).is_ok() {}
     }
 
-    fn put(&mut self, at_ms: u64, level: Level, text: &str, event: Option<&Event>) {
+    fn put(&mut self, at_ms: u64, level: LogLevel, text: &str, event: Option<&Event>) {
         let now = Instant::now();
-        self.settle(now);
+        self.flush_repeats(now);
         if self.limit.pass(now, level, text) {
-            self.send(Line::new(at_ms, level, text, event, &self.node, self.pid));
+            self.send(LogLine::new(at_ms, level, text, event, &self.node, self.pid));
         }
     }
 
-    fn send(&self, line: Line) {
+    fn send(&self, line: LogLine) {
         let line = Arc::new(line);
         for outlet in &self.outlets {
             outlet.send(&line);
@@ -120,17 +120,17 @@ impl Log {
 }
 
 /// Returns the configured targets. The default is syslog with facility `daemon`, so that there is always a log.
-fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Target>> {
+fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::LogSink>> {
     let logging = &begin.configuration.logging;
     let debug = logging.debug > 0;
-    let mut all: Vec<Box<dyn outlet::Target>> = Vec::new();
+    let mut all: Vec<Box<dyn outlet::LogSink>> = Vec::new();
     if let Some(path) = &logging.logfile
         && logging.debugfile.as_ref() != Some(path)
     {
-        all.push(Box::new(files::LogFile::new(path, Level::Info)));
+        all.push(Box::new(files::LogFile::new(path, LogLevel::Info)));
     }
     if let Some(path) = &logging.debugfile {
-        all.push(Box::new(files::LogFile::new(path, Level::Debug)));
+        all.push(Box::new(files::LogFile::new(path, LogLevel::Debug)));
     }
     let unnamed = all.is_empty() && begin.log == LogTarget::Syslog;
     let word = logging.facility.as_deref().or(if unnamed { Some("daemon") } else { None });
@@ -146,7 +146,7 @@ fn targets(begin: &Begin, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::Tar
     }
     let journal = stdout::is_journal();
     let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let spell: fn(&Line) -> String = match begin.log {
+    let spell: fn(&LogLine) -> String = match begin.log {
         LogTarget::Syslog => return all,
         // The journal also receives syslog, so avoid duplicates.
         LogTarget::Human if journal && facility.is_some() => return all,

@@ -1,12 +1,12 @@
 //! Persists the generation, the UUID and the peers' sequence numbers in the background. See `crate::state` for the
 //! files.
 
-use super::work::Report;
-use crate::bridge::{Begin, Level};
+use super::work::TaskReport;
+use crate::bridge::{LogLevel, StartupMessage};
 use crate::protocol::{Finding, FindingKind};
-use crate::state::peers::Heard;
-use crate::state::{self, Directory, Disk, Kept, Store, Writer};
-use crate::timer::Timer;
+use crate::state::peers::StoredPeer;
+use crate::state::{self, DiskDirectory, PersistentState, StateDisk, StateStore, WriterProcess};
+use crate::timer::FixedTimer;
 use std::path::PathBuf;
 use std::time::Duration;
 use systole_core::{Generation, NodeName};
@@ -15,34 +15,35 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// The interval for retrying a failed write and for checking that the files still exist.
-const AGAIN: Timer = Timer::new("state-check", Duration::from_secs(30));
+const AGAIN: FixedTimer = FixedTimer::new("state-check", Duration::from_secs(30));
 /// A write that takes longer is reported as hung.
 const HANGS: Duration = Duration::from_secs(10);
 
 /// The handle to the writer task. Only the newest values are written.
 #[derive(Debug)]
-pub struct Memory<D = Directory> {
-    newest: watch::Sender<Kept>,
-    /// The writer, until [`Memory::begin`] starts it.
-    waiting: Option<(Keeper<D>, watch::Receiver<Kept>)>,
+pub struct IdentityPersister<D = DiskDirectory> {
+    newest: watch::Sender<PersistentState>,
+    /// The writer, until [`IdentityPersister::begin`] starts it.
+    waiting: Option<(PersistTask<D>, watch::Receiver<PersistentState>)>,
     task: Option<JoinHandle<()>>,
 }
 
-impl Memory<Directory> {
+impl IdentityPersister<DiskDirectory> {
     /// Creates the handle without writing. Stored peers that are not in ha.cf will be dropped.
-    pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Memory<Directory> {
-        Memory::on(Directory::new(&begin.state_dir), begin, notes)
+    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<DiskDirectory> {
+        IdentityPersister::on(DiskDirectory::new(&begin.state_dir), begin, notes)
     }
 }
 
-impl<D: Disk + Clone + Send + 'static> Memory<D> {
-    fn on(disk: D, begin: &Begin, notes: UnboundedSender<Report>) -> Memory<D> {
-        let known = Kept { uuid: begin.life.0, generation: begin.life.1, peers: state::peers::Peers::new() };
+impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
+    fn on(disk: D, begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<D> {
+        let known =
+            PersistentState { uuid: begin.life.0, generation: begin.life.1, peers: state::peers::StoredPeers::new() };
         let (newest, values) = watch::channel(known);
         let (place, nodes) = (begin.state_dir.clone(), begin.configuration.core.nodes.clone());
-        let store = Store::new(disk, Writer::Hands);
-        let keeper = Keeper { store, place, nodes, notes, told: None };
-        Memory { newest, waiting: Some((keeper, values)), task: None }
+        let store = StateStore::new(disk, WriterProcess::Hands);
+        let keeper = PersistTask { store, place, nodes, notes, told: None };
+        IdentityPersister { newest, waiting: Some((keeper, values)), task: None }
     }
 
     /// Starts the writer. The caller must hold the lock of the hands process.
@@ -58,7 +59,7 @@ impl<D: Disk + Clone + Send + 'static> Memory<D> {
     }
 
     /// Schedules a write of a peer's sequence number.
-    pub fn remember_peer(&self, node: NodeName, heard: Heard) {
+    pub fn remember_peer(&self, node: NodeName, heard: StoredPeer) {
         self.newest.send_modify(|kept| state::peers::join(&mut kept.peers, [(node, heard)].into()));
     }
 
@@ -74,20 +75,20 @@ impl<D: Disk + Clone + Send + 'static> Memory<D> {
 }
 
 #[derive(Debug)]
-struct Keeper<D> {
-    store: Store<D>,
+struct PersistTask<D> {
+    store: StateStore<D>,
     place: PathBuf,
     nodes: Vec<NodeName>,
-    notes: UnboundedSender<Report>,
+    notes: UnboundedSender<TaskReport>,
     /// The text of the open finding, if any.
     told: Option<String>,
 }
 
-impl<D: Disk + Clone + Send + 'static> Keeper<D> {
-    async fn run(mut self, mut values: watch::Receiver<Kept>) {
+impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
+    async fn run(mut self, mut values: watch::Receiver<PersistentState>) {
         // Check immediately, because the heart process may have failed to write at start-up.
         let mut pause = Duration::ZERO;
-        let mut written: Option<Kept> = None;
+        let mut written: Option<PersistentState> = None;
         loop {
             let open = tokio::select! {
                 changed = values.changed() => changed.is_ok(),
@@ -99,7 +100,7 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
                 return;
             }
             let again = written.as_ref() == Some(&newest);
-            written = self.keep(&newest, again).await.then_some(newest);
+            written = self.persist(&newest, again).await.then_some(newest);
             if !open {
                 return;
             }
@@ -107,11 +108,11 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
     }
 
     /// Returns true if everything is on disk. `again` means that it was before, so any write repairs an outside change.
-    async fn keep(&mut self, kept: &Kept, again: bool) -> bool {
+    async fn persist(&mut self, kept: &PersistentState, again: bool) -> bool {
         let (store, nodes, wanted) = (self.store.clone(), self.nodes.clone(), kept.clone());
         // Report a full disk before a write depends on it.
         let mut work = tokio::task::spawn_blocking(move || {
-            let written = state::keep(&store, &wanted, &nodes)?;
+            let written = state::save(&store, &wanted, &nodes)?;
             let room = store.has_room().map_err(state::SaveError::NoRoom);
             room.map(|()| written)
         });
@@ -128,7 +129,7 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
         let error = match done {
             Ok(Ok(written)) => {
                 if again && !written.is_empty() {
-                    self.note(Level::Warn, self.put_back(&written));
+                    self.note(LogLevel::Warn, self.put_back(&written));
                 }
                 None
             }
@@ -138,8 +139,8 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
         if let Some(error) = &error {
             self.found(self.complaint(error));
         } else if self.told.take().is_some() {
-            self.note(Level::Info, format!("{} can be written again; all state is saved.", self.place.display()));
-            let _ = self.notes.send(Report::Mended(FindingKind::StateDirectory.into()));
+            self.note(LogLevel::Info, format!("{} can be written again; all state is saved.", self.place.display()));
+            let _ = self.notes.send(TaskReport::Resolved(FindingKind::StateDirectory.into()));
         }
         error.is_none()
     }
@@ -149,11 +150,11 @@ impl<D: Disk + Clone + Send + 'static> Keeper<D> {
             return;
         }
         self.told = Some(text.clone());
-        let _ = self.notes.send(Report::Found(Finding::new(FindingKind::StateDirectory, text)));
+        let _ = self.notes.send(TaskReport::Found(Finding::new(FindingKind::StateDirectory, text)));
     }
 
-    fn note(&self, level: Level, text: String) {
-        let _ = self.notes.send(Report::Note { level, text });
+    fn note(&self, level: LogLevel, text: String) {
+        let _ = self.notes.send(TaskReport::Log { level, text });
     }
 
     fn put_back(&self, names: &[&str]) -> String {

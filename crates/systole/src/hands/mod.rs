@@ -54,10 +54,10 @@ mod watching;
 pub mod witness_host;
 mod work;
 
-use crate::bridge::{Begin, Level, ToHands, ToHeart};
+use crate::bridge::{LogLevel, StartupMessage, ToHands, ToHeart};
 use crate::protocol::lines;
 use anyhow::{Context, bail};
-use inbox::{Inbox, Next};
+use inbox::{Inbox, InboxEvent};
 use std::collections::VecDeque;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -68,12 +68,12 @@ use tokio::io::BufReader;
 use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
-use work::{Report, Work};
+use work::{GroupExecutor, TaskReport};
 
 /// The timeout of each flush at exit. It is longer in unit tests, which read the result from a busy disk.
-const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 /// How long an idle blocking thread lives. The check of the state directory uses it more often than that.
-const THREAD_STAYS: Duration = Duration::from_secs(120);
+const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(120);
 /// The queue length for control requests.
 const REQUESTS: usize = 64;
 /// The size limit of the start-up message. The configuration of a thousand groups exceeds 1 MiB.
@@ -87,14 +87,14 @@ pub fn main() -> ExitCode {
         bridge.set_nonblocking(true)?;
         // Start one blocking thread now and keep it alive. tokio panics if it has none and cannot create one.
         let runtime =
-            tokio::runtime::Builder::new_current_thread().enable_all().thread_keep_alive(THREAD_STAYS).build()?;
+            tokio::runtime::Builder::new_current_thread().enable_all().thread_keep_alive(THREAD_KEEP_ALIVE).build()?;
         drop(runtime.spawn_blocking(|| {}));
         let ended = runtime.block_on(async {
             let bridge = UnixStream::from_std(bridge)?;
-            live(bridge, executor).await
+            run(bridge, executor).await
         });
         // A hung disk must not prevent the exit.
-        runtime.shutdown_timeout(PATIENCE);
+        runtime.shutdown_timeout(FLUSH_TIMEOUT);
         ended
     });
     match ended {
@@ -107,14 +107,14 @@ pub fn main() -> ExitCode {
 }
 
 /// Makes the executor, which runs the resources.
-fn executor(begin: &Begin, reports: mpsc::UnboundedSender<Report>) -> executor::Executor {
-    let around = executor::Surroundings { run_dir: Some(begin.run_dir.clone()), ..Default::default() };
+fn executor(begin: &StartupMessage, reports: mpsc::UnboundedSender<TaskReport>) -> executor::Executor {
+    let around = executor::ExecutorOptions { run_dir: Some(begin.run_dir.clone()), ..Default::default() };
     executor::Executor::with(&begin.configuration, reports, &around)
 }
 
 /// Collects the state that the control socket needs.
-fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
-    control::Beside {
+fn control_context(begin: &Arc<StartupMessage>, inbox: &Inbox) -> control::ControlContext {
+    control::ControlContext {
         proves: Some(Arc::clone(&inbox.proves)),
         found: inbox.found.subscribe(),
         fences: inbox.fences.tested(),
@@ -123,20 +123,20 @@ fn beside(begin: &Arc<Begin>, inbox: &Inbox) -> control::Beside {
         ways: Some(inbox.notices.ways()),
         decisions: Some(Arc::clone(&inbox.decisions)),
         safeguards: Some(Arc::new(begin.configuration.safeguards())),
-        called: Arc::new(systole_config::called(&begin.configuration.groups)),
+        called: Arc::new(systole_config::group_aliases(&begin.configuration.groups)),
         services: Arc::new(systole_config::service_names(&begin.configuration.groups)),
         names: Arc::new(
             begin.configuration.groups.iter().filter_map(|g| Some((g.key.clone(), g.name.clone()?))).collect(),
         ),
         nodes: begin.configuration.core.nodes.as_slice().into(),
-        page: Some(Arc::new(page::Serving::of(begin))),
+        page: Some(Arc::new(page::StatusPageUnit::of(begin))),
     }
 }
 
 /// Runs the life cycle: read the configuration, take the lock, inspect the groups, execute jobs, shut down.
-async fn live<W: Work + readiness::Groups>(
+async fn run<W: GroupExecutor + readiness::RunnerSource>(
     bridge: UnixStream,
-    make: impl FnOnce(&Begin, mpsc::UnboundedSender<Report>) -> W,
+    make: impl FnOnce(&StartupMessage, mpsc::UnboundedSender<TaskReport>) -> W,
 ) -> anyhow::Result<()> {
     let (reading, writing) = bridge.into_split();
     let mut reading = BufReader::new(reading);
@@ -144,135 +144,140 @@ async fn live<W: Work + readiness::Groups>(
     let (reporter, reports) = mpsc::unbounded_channel();
     let mut work = make(&begin, reporter.clone());
     let _ports = last_words::hold_ports(&begin);
-    let (mut inbox, asker, known) = sit_down(&begin, reading, writing, reports, &reporter)?;
+    let (mut inbox, asker, known) = build_inbox(&begin, reading, writing, reports, &reporter)?;
     let waiting = || {
         let text = "Waiting for the previous daemon to finish stopping its resources.".into();
-        let _ = reporter.send(Report::Note { level: Level::Warn, text });
+        let _ = reporter.send(TaskReport::Log { level: LogLevel::Warn, text });
     };
-    let taken = inbox.beside(lock::take(&begin.run_dir, waiting)).await;
+    let taken = inbox.dispatch_during(lock::take(&begin.run_dir, waiting)).await;
     let (ended, _lock) = match taken {
         // This process has started nothing. The previous one stops whatever still runs.
         Err(ended) => (ended, None),
         Ok(lock) => {
             let lock = lock.with_context(|| format!("cannot create a lock file in {}", begin.run_dir.display()))?;
             inbox.memory.begin();
-            periods::read(&begin.run_dir).into_iter().for_each(|kept| inbox.tell_heart(ToHeart::Periods(kept)));
+            periods::read(&begin.run_dir).into_iter().for_each(|kept| inbox.send_to_heart(ToHeart::Periods(kept)));
             let shutdown = tokio::spawn(shutdown::hand_over(asker.clone()));
-            tokio::spawn(drill::put_right(begin.run_dir.clone(), asker.clone(), reporter.clone()));
+            tokio::spawn(drill::roll_back(begin.run_dir.clone(), asker.clone(), reporter.clone()));
             start_background_tasks(&begin, &inbox, &reporter);
             let probing = inbox.readiness.start(&begin.configuration, work.runners(), asker.clone());
-            let control =
-                tokio::spawn(control::serve(begin.run_dir.clone(), asker, known, reporter, beside(&begin, &inbox)));
-            let ended = look_and_work(&mut inbox, &mut work).await;
+            let control = tokio::spawn(control::serve(
+                begin.run_dir.clone(),
+                asker,
+                known,
+                reporter,
+                control_context(&begin, &inbox),
+            ));
+            let ended = inspect_and_serve(&mut inbox, &mut work).await;
             drop(probing);
-            if matches!(ended, Next::HeartDied) {
+            if matches!(ended, InboxEvent::HeartDied) {
                 release(&mut inbox, &mut work, &begin).await;
             }
             control.abort();
             shutdown.abort();
             let _ = std::fs::remove_file(control::path(&begin.run_dir));
-            if matches!(ended, Next::End) && work.spares_for().is_some() {
+            if matches!(ended, InboxEvent::End) && work.spares_for().is_some() {
                 // Flush first: once the heart process exits, a new one may start and read the state.
-                inbox.write_down().await;
-                inbox.tell_heart(ToHeart::Stays);
-                while !matches!(inbox.next().await, Next::HeartDied) {}
-                if let Stay::Over { released } = stay(&mut inbox, &mut work, &begin).await {
-                    tell_released(&mut inbox, released);
+                inbox.flush_state().await;
+                inbox.send_to_heart(ToHeart::Stays);
+                while !matches!(inbox.next().await, InboxEvent::HeartDied) {}
+                if let AdoptionOutcome::Over { released } = await_adoption(&mut inbox, &mut work, &begin).await {
+                    log_release(&mut inbox, released);
                 }
             }
             (ended, Some(lock))
         }
     };
-    if matches!(ended, Next::HeartDied) {
-        inbox.log.say(Level::Crit, "Exiting, because the daemon's main process has died.");
+    if matches!(ended, InboxEvent::HeartDied) {
+        inbox.log.line(LogLevel::Crit, "Exiting, because the daemon's main process has died.");
     }
-    inbox.notices.close(PATIENCE).await;
-    inbox.hooks.close(PATIENCE).await;
-    inbox.write_down().await;
-    inbox.empty_reports();
+    inbox.notices.close(FLUSH_TIMEOUT).await;
+    inbox.hooks.close(FLUSH_TIMEOUT).await;
+    inbox.flush_state().await;
+    inbox.drain_reports();
     inbox.decisions.write();
-    inbox.log.close(PATIENCE);
+    inbox.log.close(FLUSH_TIMEOUT);
     Ok(())
 }
 
 /// Starts the tasks that run until the process ends.
-fn start_background_tasks(begin: &Arc<Begin>, inbox: &Inbox, reporter: &mpsc::UnboundedSender<Report>) {
-    tokio::spawn(page::serve(page::Serving::of(begin), reporter.clone()));
+fn start_background_tasks(begin: &Arc<StartupMessage>, inbox: &Inbox, reporter: &mpsc::UnboundedSender<TaskReport>) {
+    tokio::spawn(page::serve(page::StatusPageUnit::of(begin), reporter.clone()));
     tokio::spawn(clocks::watch(Arc::clone(&inbox.comparing), reporter.clone()));
     edited::begin(begin, reporter);
     host_names::start(begin);
 }
 
 /// Inspects every group, sends `Ready`, then executes requests until the heart process exits.
-async fn look_and_work<W: Work>(inbox: &mut Inbox, work: &mut W) -> Next {
+async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W) -> InboxEvent {
     // Apply stored maintenance now, because the heart process may crash again before it sends `Maintain`.
     let pause = inbox.pauses.read();
     if let Some(pause) = pause.as_ref().filter(|pause| pause.left_ms > 0) {
         work.spare(&pause.groups, Duration::from_millis(pause.left_ms.into()));
     }
-    match inbox.beside(work.inspect_all()).await {
+    match inbox.dispatch_during(work.inspect_all()).await {
         Ok(found) => {
             // Send the address placements before `Ready`, or the core could start a group that has no interface yet.
-            inbox.empty_reports();
-            inbox.silences.all().into_iter().for_each(|known| inbox.tell_heart(ToHeart::News(known)));
-            pause.into_iter().for_each(|pause| inbox.tell_heart(ToHeart::News(Input::Paused { pause })));
-            inbox.tell_heart(ToHeart::Ready { found });
+            inbox.drain_reports();
+            inbox.silences.all().into_iter().for_each(|known| inbox.send_to_heart(ToHeart::Input(known)));
+            pause.into_iter().for_each(|pause| inbox.send_to_heart(ToHeart::Input(Input::MaintenanceLoaded { pause })));
+            inbox.send_to_heart(ToHeart::Ready { found });
         }
         Err(ended) => return ended,
     }
     loop {
         let next = match inbox.held.pop_front() {
-            Some(errand) => Next::Errand(errand),
+            Some(errand) => InboxEvent::GroupRequest(errand),
             None => inbox.next().await,
         };
         match next {
-            Next::Errand(errand) => work.carry_out(errand),
-            Next::End | Next::HeartDied => return next,
+            InboxEvent::GroupRequest(errand) => work.carry_out(errand),
+            InboxEvent::End | InboxEvent::HeartDied => return next,
         }
     }
 }
 
 /// Stops all resources after a crash of the heart process, which no longer renews this node's claims.
-async fn release<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) {
+async fn release<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W, begin: &StartupMessage) {
     let died = tokio::time::Instant::now();
     // Heartbeat's line, which people search for.
-    inbox.log.say(Level::Crit, "Emergency Shutdown: Master Control process died.");
-    inbox.log.say(Level::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
+    inbox.log.line(LogLevel::Crit, "Emergency Shutdown: Master Control process died.");
+    inbox.log.line(LogLevel::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
     // Nothing can interrupt this: the bridge is closed and signals are only logged.
-    let released = inbox.beside(work.release_everything()).await;
-    inbox.empty_reports();
-    let released = match stay(inbox, work, begin).await {
-        Stay::Needless => released.is_ok_and(|all| all),
-        Stay::Succeeded => return,
-        Stay::Over { released } => released,
+    let released = inbox.dispatch_during(work.release_everything()).await;
+    inbox.drain_reports();
+    let released = match await_adoption(inbox, work, begin).await {
+        AdoptionOutcome::Needless => released.is_ok_and(|all| all),
+        AdoptionOutcome::Succeeded => return,
+        AdoptionOutcome::Over { released } => released,
     };
-    tell_released(inbox, released);
+    log_release(inbox, released);
     if !released {
         return;
     }
     let (messages, life) = std::mem::take(&mut inbox.last_words);
     // After `deadtime` the peers consider this node dead, and a goodbye would briefly revive it.
     if !messages.is_empty() && died.elapsed() < begin.configuration.core.timing.deadtime() {
-        match last_words::say(begin, messages, life).await {
-            Ok(()) => inbox.log.say(Level::Crit, "Notified the peers that all resources on this node are stopped."),
-            Err(why) => {
-                inbox.log.say(Level::Warn, &format!("Cannot notify the peers that all resources are stopped: {why:#}."))
-            }
+        match last_words::send_goodbye(begin, messages, life).await {
+            Ok(()) => inbox.log.line(LogLevel::Crit, "Notified the peers that all resources on this node are stopped."),
+            Err(why) => inbox
+                .log
+                .line(LogLevel::Warn, &format!("Cannot notify the peers that all resources are stopped: {why:#}.")),
         }
     }
 }
 
-fn tell_released(inbox: &mut Inbox, released: bool) {
+fn log_release(inbox: &mut Inbox, released: bool) {
     let text = if released {
         "All resources are stopped."
     } else {
         "Some resources may still be running on this node, so the peers were not asked to take over."
     };
-    inbox.log.say(Level::Crit, text);
+    inbox.log.line(LogLevel::Crit, text);
 }
 
 /// The outcome of waiting for a new heart process to adopt the running groups.
-enum Stay {
+enum AdoptionOutcome {
     /// No group had to be kept running.
     Needless,
     /// A new heart process adopted the groups.
@@ -283,26 +288,26 @@ enum Stay {
 
 /// Keeps groups running for a new heart process: until maintenance ends, or during a planned restart for as long as the
 /// peers wait. Then stops them, because a peer takes over and two nodes must not write to one disk.
-async fn stay<W: Work>(inbox: &mut Inbox, work: &mut W, begin: &Begin) -> Stay {
-    let Some(left) = work.spares_for() else { return Stay::Needless };
+async fn await_adoption<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W, begin: &StartupMessage) -> AdoptionOutcome {
+    let Some(left) = work.spares_for() else { return AdoptionOutcome::Needless };
     let seconds = left.as_secs();
     let text = format!(
         "Services keep running without the daemon. They will be stopped unless systoled starts within {seconds} s."
     );
-    inbox.log.say(Level::Notice, &text);
-    let succeeded = pauses::succeeded(&begin.run_dir, inbox.heart, left);
-    if inbox.beside(succeeded).await.is_ok_and(|succeeded| succeeded) {
-        inbox.log.say(Level::Notice, "A new systoled has started and adopted the running services.");
-        return Stay::Succeeded;
+    inbox.log.line(LogLevel::Notice, &text);
+    let succeeded = pauses::wait_for_new_heart(&begin.run_dir, inbox.heart, left);
+    if inbox.dispatch_during(succeeded).await.is_ok_and(|succeeded| succeeded) {
+        inbox.log.line(LogLevel::Notice, "A new systoled has started and adopted the running services.");
+        return AdoptionOutcome::Succeeded;
     }
     work.spare(&[], Duration::ZERO);
-    let released = inbox.beside(work.release_everything()).await.is_ok_and(|all| all);
-    inbox.empty_reports();
-    Stay::Over { released }
+    let released = inbox.dispatch_during(work.release_everything()).await.is_ok_and(|all| all);
+    inbox.drain_reports();
+    AdoptionOutcome::Over { released }
 }
 
 /// Reads the start-up message.
-async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<Begin> {
+async fn begin(reading: &mut BufReader<tokio::net::unix::OwnedReadHalf>) -> anyhow::Result<StartupMessage> {
     let line = lines::next(reading, &mut Vec::new(), BEGIN_MAX).await.context("cannot read from the heart process")?;
     let Some(line) = line else { bail!("the daemon's main process exited before sending the configuration") };
     match serde_json::from_slice(&line)
@@ -322,47 +327,48 @@ const SIGNALS: [(&str, SignalKind); 4] = [
 ];
 
 /// Builds the inbox. Also returns the channels for the control socket, which opens only once the lock is held.
-fn sit_down(
-    begin: &Begin,
+fn build_inbox(
+    begin: &StartupMessage,
     reading: BufReader<tokio::net::unix::OwnedReadHalf>,
     writing: tokio::net::unix::OwnedWriteHalf,
-    reports: mpsc::UnboundedReceiver<Report>,
-    reporter: &mpsc::UnboundedSender<Report>,
-) -> anyhow::Result<(Inbox, mpsc::Sender<asks::Request>, watch::Receiver<asks::Known>)> {
+    reports: mpsc::UnboundedReceiver<TaskReport>,
+    reporter: &mpsc::UnboundedSender<TaskReport>,
+) -> anyhow::Result<(Inbox, mpsc::Sender<asks::HeartRequest>, watch::Receiver<asks::CachedStatus>)> {
     let (to_heart, messages) = mpsc::unbounded_channel();
     tokio::spawn(outbox::write(writing, messages));
     let (asker, requests) = mpsc::channel(REQUESTS);
     let (publish, known) = watch::channel(None);
     // Install handlers instead of ignoring the signals, because child processes would inherit ignored ones.
     let signals = SIGNALS.into_iter().map(|(name, kind)| Ok((name, signal(kind)?)));
-    let history = history::History::open(begin, to_heart.clone(), reporter.clone());
-    let comparing = comparing::Comparing::new(&begin.configuration, to_heart.clone(), Arc::clone(&history));
-    let ways = notices::Ways::new(&begin.configuration, &native::mailto::Mailer::default());
-    let proves = keys::Proves::new(begin.configuration.protection.clone(), to_heart.clone());
-    let found = watch::Sender::new(found::Picture::of(begin.found.clone()));
-    let others = asides::Others::of(&begin.configuration.core, to_heart.clone());
+    let history = history::EventHistory::open(begin, to_heart.clone(), reporter.clone());
+    let comparing = comparing::PeerExchange::new(&begin.configuration, to_heart.clone(), Arc::clone(&history));
+    let ways = notices::Recipients::new(&begin.configuration, &native::mailto::Mailer::default());
+    let proves = keys::KeyReloader::new(begin.configuration.protection.clone(), to_heart.clone());
+    let found = watch::Sender::new(found::OpenFindings::of(begin.found.clone()));
+    let others = asides::PeerSender::of(&begin.configuration.core, to_heart.clone());
     let split_brains = split_brain::SplitBrains::open(begin, others.clone(), found.clone(), reporter.clone());
     let readiness = readiness::Readiness::open(begin, others.clone(), reporter.clone());
     let arp_suppression = network::ArpSuppression::new(&begin.configuration, others.clone(), reporter.clone());
-    let reach = notices::Reach { asker: asker.clone(), found: found.subscribe(), others, reports: reporter.clone() };
+    let reach =
+        notices::NotifyChannels { asker: asker.clone(), found: found.subscribe(), others, reports: reporter.clone() };
     let inbox = Inbox {
         heart: std::os::unix::process::parent_id(),
-        log: log::Log::open(begin),
-        words: news::Words::new(&begin.configuration),
-        asks: asks::Asks::new(std::process::id(), publish),
+        log: log::DaemonLog::open(begin),
+        words: news::EventFormatter::new(&begin.configuration),
+        asks: asks::PendingRequests::new(std::process::id(), publish),
         hooks: hooks::Hooks::start(&begin.configuration, reporter.clone()),
-        memory: memory::Memory::new(begin, reporter.clone()),
-        silences: silences::Silences::new(begin, reporter.clone()),
-        pauses: pauses::Pauses::new(begin, reporter.clone()),
+        memory: memory::IdentityPersister::new(begin, reporter.clone()),
+        silences: silences::GapStatistics::new(begin, reporter.clone()),
+        pauses: pauses::MaintenanceFile::new(begin, reporter.clone()),
         periods: periods::keeping(&begin.run_dir),
-        rule: rule::Rule::new(begin, reporter),
+        rule: rule::QuorumFiles::new(begin, reporter),
         folder: folder::serve(&begin.configuration, reporter.clone()),
         witness_host: witness_host::WitnessHost::start(&begin.configuration, reporter.clone()),
-        fences: fence::Fences::start(&begin.configuration, &begin.state_dir, &asker, reporter),
-        record: record::Record::start(begin.record.clone(), reporter.clone()),
+        fences: fence::FenceManager::start(&begin.configuration, &begin.state_dir, &asker, reporter),
+        record: record::RecordingQueue::start(begin.record.clone(), reporter.clone()),
         bridge: Some(reading),
         unfinished: Vec::new(),
-        neighbours: network::Neighbours::new(&begin.configuration, to_heart.clone()),
+        neighbours: network::NeighbourMonitor::new(&begin.configuration, to_heart.clone()),
         to_heart,
         reports,
         arp_suppression,
@@ -371,9 +377,9 @@ fn sit_down(
         proves,
         comparing: Arc::new(comparing),
         history,
-        notices: notices::Notices::start(ways, reach),
+        notices: notices::Notifications::start(ways, reach),
         found,
-        decisions: decisions::Decisions::open(begin.run_dir.clone()),
+        decisions: decisions::DecisionLog::open(begin.run_dir.clone()),
         requests,
         signals: signals.collect::<std::io::Result<_>>().context("cannot install signal handlers")?,
         last_words: Default::default(),

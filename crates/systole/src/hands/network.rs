@@ -30,58 +30,65 @@ mod wire;
 pub use addresses::leases::seconds_left;
 pub use error::NetworkError;
 pub use handover::{Handover, HandoverError, possible as can_hand_over};
-pub use neighbours::Neighbours;
+pub use neighbours::NeighbourMonitor;
 pub use probe::service;
 pub use service_probe::{CannotProbe, ServiceProbe};
 pub use suppression::ArpSuppression;
 
 use super::task::{Locked, Task};
-use super::work::Report;
-use addresses::Addresses;
-use addresses::queue::{Queue, Taken};
-use handover::Filter;
-use probe::Probes;
-use reporter::Reporter;
+use super::work::TaskReport;
+use addresses::HeldAddresses;
+use addresses::queue::{AddedAddresses, AddressQueue};
+use handover::PacketFilter;
+use probe::AddressProber;
+use reporter::NetworkReporter;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use systole_config::address::AddressSpec;
 use systole_core::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
-use upkeep::placement::{Groups, Placement};
+use upkeep::placement::{GroupAddresses, InterfaceTracker};
 use wire::announcers::REPEATS;
 
 /// The executor's interface to the network.
 #[derive(Debug)]
-pub struct Network {
-    pub addresses: Locked<Addresses>,
-    pub probes: Probes,
-    pub filter: Filter,
-    queue: Queue,
+pub struct ServiceNetwork {
+    pub addresses: Locked<HeldAddresses>,
+    pub probes: AddressProber,
+    pub filter: PacketFilter,
+    queue: AddressQueue,
     services: Arc<BTreeSet<IpAddr>>,
-    reporter: Reporter,
+    reporter: NetworkReporter,
 }
 
-impl Network {
+impl ServiceNetwork {
     /// Creates the interface for the addresses of all groups. With a lifetime, the kernel removes an address that is
     /// not renewed in time.
-    pub fn new(services: Vec<IpAddr>, lifetime_s: Option<u32>, reports: UnboundedSender<Report>) -> Network {
-        let (services, reporter) = (Arc::new(services.into_iter().collect()), Reporter(reports));
-        let addresses = Locked::new(Addresses::new(lifetime_s, &reporter));
-        let probes = Probes::new(Arc::clone(&services));
-        Network { addresses, probes, filter: Filter::default(), queue: Queue::default(), services, reporter }
+    pub fn new(services: Vec<IpAddr>, lifetime_s: Option<u32>, reports: UnboundedSender<TaskReport>) -> ServiceNetwork {
+        let (services, reporter) = (Arc::new(services.into_iter().collect()), NetworkReporter(reports));
+        let addresses = Locked::new(HeldAddresses::new(lifetime_s, &reporter));
+        let probes = AddressProber::new(Arc::clone(&services));
+        ServiceNetwork {
+            addresses,
+            probes,
+            filter: PacketFilter::default(),
+            queue: AddressQueue::default(),
+            services,
+            reporter,
+        }
     }
 
     /// Reports the interfaces of each group at once, and watches over the addresses until the tasks are dropped.
     /// `is_here` says whether anything of a group runs on this node, if that is known.
     pub fn watch(
         &self,
-        mut groups: Groups,
+        mut groups: GroupAddresses,
         ping_nodes: Vec<String>,
         is_here: impl Fn(GroupId) -> Option<bool> + Send + 'static,
     ) -> Vec<Task> {
         groups.retain(|(_, specs)| !specs.is_empty());
-        let placement = Placement::new(groups.clone(), Arc::clone(&self.services), self.reporter.clone());
+        let placement = InterfaceTracker::new(groups.clone(), Arc::clone(&self.services), self.reporter.clone());
         vec![
             Task::spawn(upkeep::follow_events(self.addresses.clone(), placement)),
             Task::spawn(upkeep::routes::watch(self.addresses.clone())),
@@ -91,7 +98,7 @@ impl Network {
     }
 
     /// Adds, announces and holds the addresses. After an error some of them may be present.
-    pub async fn take(&self, specs: &[AddressSpec]) -> Result<Taken, NetworkError> {
+    pub async fn take(&self, specs: &[AddressSpec]) -> Result<AddedAddresses, NetworkError> {
         self.queue.take(&self.addresses, specs).await
     }
 

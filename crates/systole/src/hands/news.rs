@@ -4,7 +4,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::protocol::Finding;
 use std::collections::BTreeMap;
 use std::slice::from_ref;
@@ -14,34 +14,34 @@ use systole_core::{Event, NodeName};
 
 /// The importance of an event for notifications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Weight {
+pub enum Importance {
     /// Only gives context to other events.
     Detail,
     /// Causes a notification.
-    News,
+    Notable,
     /// Causes a notification and needs action.
-    Trouble,
+    Problem,
 }
 
 /// Anything that can appear in the history or a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fact {
+pub enum ReportedEvent {
     Event(Event),
     /// The heart process of this peer crashed, and its hands process stopped all resources.
     Died(NodeName),
     Found(Finding),
-    Mended(Finding),
+    Resolved(Finding),
 }
 
-impl From<Event> for Fact {
-    fn from(event: Event) -> Fact {
-        Fact::Event(event)
+impl From<Event> for ReportedEvent {
+    fn from(event: Event) -> ReportedEvent {
+        ReportedEvent::Event(event)
     }
 }
 
 /// Formats events with the node and group names of the configuration.
 #[derive(Debug, Clone)]
-pub struct Words {
+pub struct EventFormatter {
     pub me: NodeName,
     /// The display name of each group, by key.
     called: BTreeMap<String, String>,
@@ -50,13 +50,13 @@ pub struct Words {
 }
 
 /// The log lines and the user message for one event.
-struct Row {
-    log: Vec<(Level, String)>,
-    people: Option<(Weight, String)>,
+struct EventTexts {
+    log: Vec<(LogLevel, String)>,
+    people: Option<(Importance, String)>,
 }
 
 /// The values that the templates can use besides the fields of their event.
-struct Names<'a> {
+struct TemplateValues<'a> {
     me: &'a NodeName,
     /// The pid of the heart process.
     pid: u32,
@@ -71,13 +71,13 @@ struct Names<'a> {
     cause: &'a str,
 }
 
-impl Words {
+impl EventFormatter {
     /// Collects the names from the configuration.
-    pub fn new(configuration: &Configuration) -> Words {
+    pub fn new(configuration: &Configuration) -> EventFormatter {
         let called = systole_config::labels(&configuration.groups);
         let lines =
             configuration.groups.iter().map(|group| (group.key.clone(), (group.line.clone(), group.home.clone())));
-        Words { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
+        EventFormatter { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
     }
 
     /// Returns a group's display name: its name, else its first address, else its key.
@@ -94,34 +94,36 @@ impl Words {
     }
 
     /// Returns the importance and the user message, or `None` if the event is only logged.
-    pub fn of(&self, fact: &Fact) -> Option<(Weight, String)> {
+    pub fn of(&self, fact: &ReportedEvent) -> Option<(Importance, String)> {
         Some(match fact {
             // Another node sends the notification.
-            Fact::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
-                (Weight::Detail, self.row(event, 0).people?.1)
+            ReportedEvent::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
+                (Importance::Detail, self.row(event, 0).people?.1)
             }
-            Fact::Event(event) => self.row(event, 0).people?,
-            Fact::Died(node) => (Weight::News, format!("the daemon of {node} died; all its services are stopped")),
-            Fact::Found(Finding { remark: true, text, .. }) => (Weight::Detail, text.clone()),
-            Fact::Found(finding) => (Weight::Trouble, finding.text.clone()),
-            Fact::Mended(finding) if finding.remark => (Weight::Detail, self.resolved(finding)),
-            Fact::Mended(finding) => (Weight::News, self.resolved(finding)),
+            ReportedEvent::Event(event) => self.row(event, 0).people?,
+            ReportedEvent::Died(node) => {
+                (Importance::Notable, format!("the daemon of {node} died; all its services are stopped"))
+            }
+            ReportedEvent::Found(Finding { remark: true, text, .. }) => (Importance::Detail, text.clone()),
+            ReportedEvent::Found(finding) => (Importance::Problem, finding.text.clone()),
+            ReportedEvent::Resolved(finding) if finding.remark => (Importance::Detail, self.resolved(finding)),
+            ReportedEvent::Resolved(finding) => (Importance::Notable, self.resolved(finding)),
         })
     }
 
     /// Returns the log lines for an event. `pid` is that of the heart process.
-    pub fn log(&self, event: &Event, pid: u32) -> Vec<(Level, String)> {
+    pub fn log(&self, event: &Event, pid: u32) -> Vec<(LogLevel, String)> {
         self.row(event, pid).log
     }
 
-    fn row(&self, event: &Event, pid: u32) -> Row {
+    fn row(&self, event: &Event, pid: u32) -> EventTexts {
         let (keys, why) = match event {
             Event::Group { key, why, .. } => (from_ref(key), why.as_str()),
-            Event::Copy { key, .. }
-            | Event::BothHold { key, .. }
+            Event::Replication { key, .. }
+            | Event::SplitBrain { key, .. }
             | Event::HeldDown { key, .. }
             | Event::Suspended { key, .. }
-            | Event::Wire { key, .. } => (from_ref(key), ""),
+            | Event::ArpProbe { key, .. } => (from_ref(key), ""),
             Event::Maintenance { groups, why, .. } => (&groups[..], why.as_str()),
             Event::ShutdownIncomplete { left } => (&left[..], ""),
             _ => (&[][..], ""),
@@ -134,6 +136,6 @@ impl Words {
         let (line, foreign) = self.lines.get(key).map_or((key, false), |(line, home)| (line, *home != self.me));
         let (because, cause) =
             &if why.is_empty() { Default::default() } else { (format!(" ({why})"), format!(": {why}")) };
-        table::row(event, Names { me: &self.me, pid, key, name, line, foreign, because, cause })
+        table::row(event, TemplateValues { me: &self.me, pid, key, name, line, foreign, because, cause })
     }
 }

@@ -4,7 +4,7 @@
 use crate::bridge::ToHeart;
 use std::collections::VecDeque;
 use std::time::Duration;
-use systole_core::Body;
+use systole_core::MessageBody;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
@@ -42,21 +42,21 @@ pub async fn write(mut heart: impl AsyncWrite + Unpin, mut messages: UnboundedRe
 }
 
 fn is_limited(message: &ToHeart) -> bool {
-    matches!(message, ToHeart::Lines { body: Body::Lines { .. }, .. })
+    matches!(message, ToHeart::Lines { body: MessageBody::Lines { .. }, .. })
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::hands::asides::Aside;
+    use crate::hands::asides::PeerMessage;
     use systole_core::NodeName;
     use tokio::io::{AsyncBufReadExt, BufReader};
 
     #[tokio::test(start_paused = true)]
     async fn messages_for_peers_are_spaced_out_and_delay_no_other() {
         let ((near, far), (sender, messages)) = (tokio::io::duplex(4096), tokio::sync::mpsc::unbounded_channel());
-        let to = |node| ToHeart::Lines { to: NodeName::new(node).unwrap(), body: Aside::Died.body() };
+        let to = |node| ToHeart::Lines { to: NodeName::new(node).unwrap(), body: PeerMessage::Died.body() };
         [to("beta"), to("gamma"), ToHeart::Here].into_iter().for_each(|message| sender.send(message).unwrap());
         tokio::spawn(write(near, messages));
         let (mut lines, begun) = (BufReader::new(far).lines(), Instant::now());

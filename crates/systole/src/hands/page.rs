@@ -1,13 +1,13 @@
 //! Implements `#@ web` by configuring, starting and stopping the unprivileged systemd unit that serves the status page.
 //! The daemon itself opens no TCP port.
 
-use super::agent::systemd::{Bus, Unit};
-use super::agent::{Action, Failure, Limits};
-use super::work::Report;
-use crate::bridge::{Begin, Level};
+use super::agent::systemd::{SystemdBus, SystemdUnit};
+use super::agent::{ActionFailure, ActionTimeouts, AgentAction};
+use super::work::TaskReport;
+use crate::bridge::{LogLevel, StartupMessage};
 use crate::protocol::{Finding, FindingKind};
 use crate::socket::{READERS, group_id};
-use crate::state::{Directory, Store, Writer};
+use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use tokio::sync::mpsc::UnboundedSender;
 const UNIT: &str = "systole-web.service";
 /// The file with the access token for remote browsers. It is copied from the configuration directory to the run
 /// directory.
-pub const WORD: &str = "webtoken";
+pub const TOKEN_FILE: &str = "webtoken";
 /// The file with one listen address per line. It is in the run directory, which outlives the daemon.
 const FILE: &str = "web";
 const WITHIN: Duration = Duration::from_secs(20);
@@ -39,14 +39,14 @@ pub enum StatusPageError {
     #[error("cannot write to {0}: {1}")]
     Write(PathBuf, io::Error),
     #[error(transparent)]
-    Unit(Failure),
+    Unit(ActionFailure),
 }
 
 /// Returns the listen addresses that the daemon has configured, if any.
 ///
 /// # Errors
 /// Fails if the file is unreadable or contains an invalid address.
-pub fn wanted(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
+pub fn listen_addresses(run_dir: &Path) -> io::Result<Vec<SocketAddr>> {
     let text = match std::fs::read_to_string(run_dir.join(FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         text => text?,
@@ -61,21 +61,21 @@ pub fn is_open(places: &[SocketAddr]) -> bool {
 }
 
 /// Applies the configuration, retrying until that succeeds.
-pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
+pub async fn serve(begin: StatusPageUnit, notes: UnboundedSender<TaskReport>) {
     let about = FindingKind::WebPage;
     loop {
-        match begin.settle().await {
+        match begin.reconcile().await {
             Ok(done) => {
-                let _ = notes.send(Report::Mended(about.into()));
+                let _ = notes.send(TaskReport::Resolved(about.into()));
                 if let Some(text) = done {
-                    let _ = notes.send(Report::Note { level: Level::Info, text });
+                    let _ = notes.send(TaskReport::Log { level: LogLevel::Info, text });
                 }
                 return;
             }
             Err(why) => {
                 // Only a remark, because no service depends on the page.
                 let finding = Finding::new(about, format!("#@ web: cannot serve the status page: {why}"));
-                let _ = notes.send(Report::Found(Finding { remark: true, ..finding }));
+                let _ = notes.send(TaskReport::Found(Finding { remark: true, ..finding }));
             }
         }
         tokio::time::sleep(AGAIN).await;
@@ -84,21 +84,21 @@ pub async fn serve(begin: Serving, notes: UnboundedSender<Report>) {
 
 /// The unit of the status page and its configuration.
 #[derive(Debug)]
-pub struct Serving {
+pub struct StatusPageUnit {
     places: Vec<SocketAddr>,
     run_dir: PathBuf,
     config_dir: PathBuf,
-    unit: Unit,
+    unit: SystemdUnit,
 }
 
-impl Serving {
+impl StatusPageUnit {
     /// Takes the addresses and directories from the start-up message.
-    pub fn of(begin: &Begin) -> Serving {
-        Serving {
+    pub fn of(begin: &StartupMessage) -> StatusPageUnit {
+        StatusPageUnit {
             places: begin.configuration.web.clone(),
             run_dir: begin.run_dir.clone(),
             config_dir: begin.configuration.directory.clone(),
-            unit: Unit::new(UNIT, Bus::default()),
+            unit: SystemdUnit::new(UNIT, SystemdBus::default()),
         }
     }
 
@@ -106,17 +106,17 @@ impl Serving {
     ///
     /// # Errors
     /// Fails if the token is missing or the unit cannot be configured or started.
-    pub async fn settle(&self) -> Result<Option<String>, StatusPageError> {
+    pub async fn reconcile(&self) -> Result<Option<String>, StatusPageError> {
         if self.places.is_empty() {
             if std::fs::remove_file(self.run_dir.join(FILE)).is_err() {
                 return Ok(None);
             }
-            let _ = std::fs::remove_file(self.run_dir.join(WORD));
+            let _ = std::fs::remove_file(self.run_dir.join(TOKEN_FILE));
             // An enabled unit returns to its default address.
             let enabled = self.unit.is_enabled().await;
-            self.act(Action::Stop).await?;
+            self.act(AgentAction::Stop).await?;
             if enabled {
-                self.act(Action::Start).await?;
+                self.act(AgentAction::Start).await?;
             }
             return Ok(Some(
                 "#@ web was removed from ha.cf: the status page is no longer served at that address.".to_owned(),
@@ -124,36 +124,38 @@ impl Serving {
         }
         let mut word = Vec::new();
         if is_open(&self.places) {
-            let file = self.config_dir.join(WORD);
+            let file = self.config_dir.join(TOKEN_FILE);
             word = std::fs::read(&file).map_err(|error| StatusPageError::NoToken { file, error })?;
         }
         if !Path::new("/run/systemd/system").exists() {
             return Err(StatusPageError::NoSystemd);
         }
         let lines: Vec<String> = self.places.iter().map(SocketAddr::to_string).collect();
-        let said = self.say(WORD, &word).and_then(|word| Ok(self.say(FILE, lines.join("\n").as_bytes())? || word));
+        let said = self
+            .write_file(TOKEN_FILE, &word)
+            .and_then(|word| Ok(self.write_file(FILE, lines.join("\n").as_bytes())? || word));
         if said.map_err(|error| StatusPageError::Write(self.run_dir.clone(), error))? {
-            self.act(Action::Stop).await?;
+            self.act(AgentAction::Stop).await?;
         }
-        self.act(Action::Start).await?;
+        self.act(AgentAction::Start).await?;
         Ok(Some(format!("The status page is served by {UNIT}: http://{}/", lines.join("/ http://"))))
     }
 
     /// Writes a file that the unprivileged unit can read. Returns true if its content changed.
-    fn say(&self, name: &str, text: &[u8]) -> io::Result<bool> {
+    fn write_file(&self, name: &str, text: &[u8]) -> io::Result<bool> {
         if std::fs::read(self.run_dir.join(name)).is_ok_and(|known| known == text) {
             return Ok(false);
         }
-        let mut directory = Directory::until_boot(&self.run_dir);
+        let mut directory = DiskDirectory::until_boot(&self.run_dir);
         if let Some(readers) = group_id(READERS) {
             directory = directory.owned_by(rustix::process::geteuid().as_raw(), readers, 0o640);
         }
-        Store::new(directory, Writer::Hands).replace(name, text)?;
+        StateStore::new(directory, WriterProcess::Hands).replace(name, text)?;
         Ok(true)
     }
 
-    async fn act(&self, action: Action) -> Result<(), StatusPageError> {
-        let limits = Limits { start: WITHIN, stop: WITHIN, monitor: WITHIN };
+    async fn act(&self, action: AgentAction) -> Result<(), StatusPageError> {
+        let limits = ActionTimeouts { start: WITHIN, stop: WITHIN, monitor: WITHIN };
         self.unit.act(action, &limits).await.map(drop).map_err(StatusPageError::Unit)
     }
 }

@@ -1,20 +1,25 @@
 //! Saves since when each group has been running or down, for the next daemon. The file is in the run directory, so a
 //! boot resets it.
 
-use super::keeping::Keeping;
-use crate::state::{self, Directory, Store, Writer};
+use super::keeping::StateFileWriter;
+use crate::state::{self, DiskDirectory, StateStore, WriterProcess};
 use std::path::Path;
-use systole_core::observer::Periods;
+use systole_core::observer::SavedPeriods;
 
 const FILE: &str = "periods";
 
 /// Reads the periods. A missing or damaged file only makes `status` say "at least".
-pub fn read(run_dir: &Path) -> Option<Periods> {
-    state::left(run_dir, FILE)
+pub fn read(run_dir: &Path) -> Option<SavedPeriods> {
+    state::load_runtime(run_dir, FILE)
 }
 
 /// Starts the writer. Failures are not reported, because losing the file does little harm.
-pub fn keeping(run_dir: &Path) -> Keeping {
-    let store = Store::new(Directory::until_boot(run_dir), Writer::Hands);
-    Keeping::start(store, FILE, "cannot save the uptime of the groups", tokio::sync::mpsc::unbounded_channel().0)
+pub fn keeping(run_dir: &Path) -> StateFileWriter {
+    let store = StateStore::new(DiskDirectory::until_boot(run_dir), WriterProcess::Hands);
+    StateFileWriter::start(
+        store,
+        FILE,
+        "cannot save the uptime of the groups",
+        tokio::sync::mpsc::unbounded_channel().0,
+    )
 }

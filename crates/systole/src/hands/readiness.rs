@@ -10,12 +10,12 @@ mod rounds;
 mod standby;
 mod store;
 
-use super::asides::{Aside, Others};
-use super::asks::Request;
-use super::executor::{Executor, Runner};
+use super::asides::{PeerMessage, PeerSender};
+use super::asks::HeartRequest;
+use super::executor::{Executor, GroupRunner};
 use super::task::{Locked, Task};
-use super::work::Report;
-use crate::bridge::Begin;
+use super::work::TaskReport;
+use crate::bridge::StartupMessage;
 use crate::protocol::{FindingKind, ProbeMessage, ProbedAddress};
 use crate::time::ms;
 use address::ServiceAddress;
@@ -26,18 +26,18 @@ use std::time::Duration;
 use store::PortsFile;
 use systole_config::{Configuration, Resource};
 use systole_core::readiness::standby::StandbyEvidence;
-use systole_core::readiness::{Check, Health};
+use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
 use systole_core::{GroupId, NodeName};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::time::Instant;
 
 /// The source of the groups to check.
-pub trait Groups {
-    fn runners(&self) -> Vec<Arc<Runner>>;
+pub trait RunnerSource {
+    fn runners(&self) -> Vec<Arc<GroupRunner>>;
 }
 
-impl Groups for Executor {
-    fn runners(&self) -> Vec<Arc<Runner>> {
+impl RunnerSource for Executor {
+    fn runners(&self) -> Vec<Arc<GroupRunner>> {
         self.groups.values().cloned().collect()
     }
 }
@@ -46,13 +46,13 @@ impl Groups for Executor {
 #[derive(Debug, Clone)]
 pub struct Readiness {
     me: NodeName,
-    evidence: Locked<Evidence>,
-    peers: Others,
-    reports: UnboundedSender<Report>,
+    evidence: Locked<ReadinessEvidence>,
+    peers: PeerSender,
+    reports: UnboundedSender<TaskReport>,
 }
 
 #[derive(Debug)]
-struct Evidence {
+struct ReadinessEvidence {
     addresses: BTreeMap<IpAddr, ServiceAddress>,
     file: PortsFile,
     /// The text of each finding that is shown.
@@ -63,7 +63,7 @@ struct Evidence {
 
 impl Readiness {
     /// Loads the proven targets from the state directory.
-    pub fn open(begin: &Begin, peers: Others, reports: UnboundedSender<Report>) -> Readiness {
+    pub fn open(begin: &StartupMessage, peers: PeerSender, reports: UnboundedSender<TaskReport>) -> Readiness {
         let (me, file) = (begin.configuration.core.me.clone(), PortsFile::open(&begin.state_dir, reports.clone()));
         let labels = systole_config::labels(&begin.configuration.groups);
         let mut addresses = BTreeMap::new();
@@ -74,7 +74,7 @@ impl Readiness {
                 addresses.insert(spec.ip, ServiceAddress::new(group, label, spec, proven, has_probed));
             }
         }
-        let evidence = Locked::new(Evidence { addresses, file, shown: BTreeMap::new(), standby: None });
+        let evidence = Locked::new(ReadinessEvidence { addresses, file, shown: BTreeMap::new(), standby: None });
         Readiness { me, evidence, peers, reports }
     }
 
@@ -82,11 +82,11 @@ impl Readiness {
     pub fn start(
         &self,
         configuration: &Configuration,
-        runners: Vec<Arc<Runner>>,
-        heart: Sender<Request>,
+        runners: Vec<Arc<GroupRunner>>,
+        heart: Sender<HeartRequest>,
     ) -> Option<Task> {
         let is_needed = !self.peers.nodes.is_empty() && !runners.is_empty();
-        is_needed.then(|| Task::spawn(rounds::Rounds::new(self.clone(), configuration, runners, heart).run()))
+        is_needed.then(|| Task::spawn(rounds::ProbeRounds::new(self.clone(), configuration, runners, heart).run()))
     }
 
     /// Handles a peer's probe messages.
@@ -103,7 +103,7 @@ impl Readiness {
     pub fn clean_up(&self, group: Option<GroupId>) -> bool {
         let forgotten = self.forget_unreachable(group);
         if forgotten {
-            self.peers.hear_twice(Aside::Cleanup(group));
+            self.peers.send_twice(PeerMessage::Cleanup(group));
         }
         forgotten
     }
@@ -121,10 +121,11 @@ impl Readiness {
     }
 
     /// Returns the worst service probe and the standby check, for `status`.
-    pub fn checks(&self) -> Vec<Check> {
+    pub fn checks(&self) -> Vec<SafeguardCheck> {
         let evidence = self.evidence.lock();
         let all = evidence.addresses.values().filter_map(ServiceAddress::check);
-        let service = all.max_by_key(|check| (check.result == Health::Failed, !check.is_healthy(), check.age_ms));
+        let service =
+            all.max_by_key(|check| (check.result == SafeguardHealth::Failed, !check.is_healthy(), check.age_ms));
         let standby = evidence.standby.iter().map(|(found, at)| found.lock().check(&self.me, Some(ms(at.elapsed()))));
         service.into_iter().chain(standby).collect()
     }
@@ -141,15 +142,15 @@ impl Readiness {
 
     /// Brings the findings and the file up to date.
     fn publish(&self) {
-        let Evidence { addresses, file, shown, .. } = &mut *self.evidence.lock();
+        let ReadinessEvidence { addresses, file, shown, .. } = &mut *self.evidence.lock();
         for (ip, address) in addresses.iter() {
             let about = || FindingKind::ServiceProbe.of(ip);
             let report = match address.problem() {
                 Some(text) if shown.get(ip) != Some(&text) => {
                     shown.insert(*ip, text.clone());
-                    Report::Found(address.finding(about(), text))
+                    TaskReport::Found(address.finding(about(), text))
                 }
-                None if shown.remove(ip).is_some() => Report::Mended(about()),
+                None if shown.remove(ip).is_some() => TaskReport::Resolved(about()),
                 _ => continue,
             };
             let _ = self.reports.send(report);

@@ -1,9 +1,9 @@
 //! Writes the recording to rotating files in one directory. The heart process decides when a new file begins.
 
-use super::work::Report;
-use crate::bridge::Level;
+use super::work::TaskReport;
+use crate::bridge::LogLevel;
 use crate::protocol::{Finding, FindingKind};
-use crate::seldom::Once;
+use crate::seldom::ReportOnce;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -28,7 +28,7 @@ const AGAIN: Duration = Duration::from_secs(30);
 
 /// The handle to the writer thread.
 #[derive(Debug)]
-pub struct Record {
+pub struct RecordingQueue {
     queue: Option<SyncSender<Vec<u8>>>,
     /// The number of lines lost since the last header. While it is non-zero, only a header is accepted.
     lost: Arc<AtomicU64>,
@@ -36,19 +36,19 @@ pub struct Record {
     ended: Receiver<()>,
 }
 
-impl Record {
+impl RecordingQueue {
     /// Starts the writer. Without a directory nothing is ever written.
-    pub fn start(directory: Option<PathBuf>, notes: UnboundedSender<Report>) -> Record {
+    pub fn start(directory: Option<PathBuf>, notes: UnboundedSender<TaskReport>) -> RecordingQueue {
         let (end, ended) = channel();
         let lost = Arc::new(AtomicU64::new(0));
         let queue = directory.and_then(|directory| {
             let (queue, lines) = sync_channel(QUEUE);
-            let writer = Writer {
+            let writer = RecordingWriter {
                 directory,
                 file: None,
                 lost: Arc::clone(&lost),
                 notes: notes.clone(),
-                failing: Once::default(),
+                failing: ReportOnce::default(),
             };
             let run = move || {
                 writer.run(&lines);
@@ -60,12 +60,12 @@ impl Record {
                     let text = format!(
                         "cannot start the recording thread: {error}; the node keeps running without a recording"
                     );
-                    let _ = notes.send(Report::Note { level: Level::Warn, text });
+                    let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
                     None
                 }
             }
         });
-        Record { queue, lost, asked: None, ended }
+        RecordingQueue { queue, lost, asked: None, ended }
     }
 
     /// Queues a line, given without its newline. Never blocks. Returns the number of lost lines if a new file must be
@@ -103,15 +103,15 @@ fn is_head(line: &[u8]) -> bool {
     line.starts_with(b"{\"head\":")
 }
 
-struct Writer {
+struct RecordingWriter {
     directory: PathBuf,
     file: Option<File>,
     lost: Arc<AtomicU64>,
-    notes: UnboundedSender<Report>,
-    failing: Once,
+    notes: UnboundedSender<TaskReport>,
+    failing: ReportOnce,
 }
 
-impl Writer {
+impl RecordingWriter {
     fn run(mut self, lines: &Receiver<Vec<u8>>) {
         let mut held = None;
         while let Some(mut batch) = held.take().or_else(|| lines.recv().ok()) {
@@ -131,7 +131,7 @@ impl Writer {
             }
             match self.write(begins, &batch) {
                 Ok(()) if begins && self.failing.ends() => {
-                    let _ = self.notes.send(Report::Mended(FindingKind::Recording.into()));
+                    let _ = self.notes.send(TaskReport::Resolved(FindingKind::Recording.into()));
                 }
                 Ok(()) => {}
                 Err(error) => self.failed(&error, count),
@@ -162,8 +162,9 @@ impl Writer {
                 self.directory.display(),
                 AGAIN.as_secs()
             );
-            let _ =
-                self.notes.send(Report::Found(Finding { remark: true, ..Finding::new(FindingKind::Recording, text) }));
+            let _ = self
+                .notes
+                .send(TaskReport::Found(Finding { remark: true, ..Finding::new(FindingKind::Recording, text) }));
         }
     }
 }

@@ -1,30 +1,30 @@
 //! Persists the quorum rule and the write grants. The core acts on them only after the write is confirmed.
 
-use super::keeping::Keeping;
-use super::work::Report;
-use crate::bridge::Begin;
-use crate::state::{Directory, Store, Writer, rights, rule};
-use systole_core::right::Record;
-use systole_core::{Agreed, GroupId, Input};
+use super::keeping::StateFileWriter;
+use super::work::TaskReport;
+use crate::bridge::StartupMessage;
+use crate::state::{DiskDirectory, StateStore, WriterProcess, rights, rule};
+use systole_core::right::GrantRecord;
+use systole_core::{GroupId, Input, QuorumRecord};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The writers of the state files `rule` and `rights`.
 #[derive(Debug)]
-pub struct Rule {
+pub struct QuorumFiles {
     /// `None` without a witness or third node.
-    rule: Option<Keeping>,
+    rule: Option<StateFileWriter>,
     /// `None` without replicas.
-    rights: Option<Keeping>,
+    rights: Option<StateFileWriter>,
 }
 
-impl Rule {
+impl QuorumFiles {
     /// Starts the writers that the configuration needs.
-    pub fn new(begin: &Begin, notes: &UnboundedSender<Report>) -> Rule {
-        let store = || Store::new(Directory::new(&begin.state_dir), Writer::Hands);
+    pub fn new(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) -> QuorumFiles {
+        let store = || StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
         let (keeping, core) =
-            (|file, lost| Keeping::start(store(), file, lost, notes.clone()), &begin.configuration.core);
-        let copies = core.groups.iter().any(|group| group.copy.is_some());
-        Rule {
+            (|file, lost| StateFileWriter::start(store(), file, lost, notes.clone()), &begin.configuration.core);
+        let copies = core.groups.iter().any(|group| group.replica.is_some());
+        QuorumFiles {
             rule: (core.third.is_some())
                 .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
             rights: copies.then(|| {
@@ -37,14 +37,14 @@ impl Rule {
     }
 
     /// Persists the quorum rule, then confirms that to the core.
-    pub fn keep(&self, agreed: Agreed) {
+    pub fn save_rule(&self, agreed: QuorumRecord) {
         let Some(file) = &self.rule else { return };
-        file.keep_then(move || rule::text(agreed), Some(Report::News(Input::RuleWritten { agreed })));
+        file.save_then(move || rule::text(agreed), Some(TaskReport::Input(Input::RuleWritten { agreed })));
     }
 
     /// Persists the write grants, then confirms that to the core.
-    pub fn keep_rights(&self, records: Vec<(GroupId, Record)>) {
+    pub fn save_grants(&self, records: Vec<(GroupId, GrantRecord)>) {
         let (Some(file), text) = (&self.rights, rights::text(&records)) else { return };
-        file.keep_then(move || text, Some(Report::News(Input::RightsWritten { records })));
+        file.save_then(move || text, Some(TaskReport::Input(Input::GrantsWritten { records })));
     }
 }

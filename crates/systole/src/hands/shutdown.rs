@@ -3,12 +3,12 @@
 //! Unit ordering cannot achieve this. If our unit were ordered after its services, a script that calls `systemctl stop`
 //! would wait for the daemon while the daemon waits for the script (decisions/0026).
 
-use super::asks::Request;
+use super::asks::HeartRequest;
 use rustix::io::FdFlags;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::time::Duration;
-use systole_core::{Ask, Which};
+use systole_core::{ClusterRequest, GroupSelection};
 use tokio::sync::{mpsc, oneshot};
 use zbus::export::futures_core::Stream;
 use zbus::proxy::{CacheProperties, MethodFlags};
@@ -18,7 +18,7 @@ use zbus::{Connection, OwnedFd, Proxy};
 const AGAIN: Duration = Duration::from_secs(10);
 
 /// Hands over whenever a shutdown is announced. Where there is no logind, systemd stops us and the services at once.
-pub async fn hand_over(requests: mpsc::Sender<Request>) {
+pub async fn hand_over(requests: mpsc::Sender<HeartRequest>) {
     loop {
         // Without a bus or logind nothing is announced; that is no fault.
         let _ = listen(&requests).await;
@@ -26,7 +26,7 @@ pub async fn hand_over(requests: mpsc::Sender<Request>) {
     }
 }
 
-async fn listen(requests: &mpsc::Sender<Request>) -> zbus::Result<()> {
+async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
     let bus = Connection::system().await?;
     let logind = zbus::proxy::Builder::<Proxy<'_>>::new(&bus)
         .destination("org.freedesktop.login1")
@@ -45,7 +45,7 @@ async fn listen(requests: &mpsc::Sender<Request>) -> zbus::Result<()> {
         if signal.body().deserialize::<bool>()? {
             let (reply, answer) = oneshot::channel();
             let who = "logind (system shutdown)".to_owned();
-            let request = Request { ask: Ask::Standby { which: Which::All }, who, reply };
+            let request = HeartRequest { ask: ClusterRequest::Standby { which: GroupSelection::All }, who, reply };
             if requests.send(request).await.is_ok() {
                 // Refused or done: there is nothing more to wait for.
                 let _ = answer.await;

@@ -1,41 +1,41 @@
 //! Persists the daily heartbeat gap statistics of each peer in the background, and gives the core their weekly summary.
 
-use super::keeping::Keeping;
-use super::work::Report;
-use crate::bridge::Begin;
+use super::keeping::StateFileWriter;
+use super::work::TaskReport;
+use crate::bridge::StartupMessage;
 use crate::state::silences::FILE;
-use crate::state::{Directory, Found, Store, Writer, silences};
-use silences::{Book, today};
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, silences};
+use silences::{DailyGaps, today};
 use std::time::Duration;
-use systole_core::{Input, NodeName, Observed};
+use systole_core::{Input, NodeName, ObservedGaps};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The statistics and their state file.
 #[derive(Debug)]
-pub struct Silences {
-    book: Book,
+pub struct GapStatistics {
+    book: DailyGaps,
     nodes: Vec<NodeName>,
     keepalive: Duration,
-    keeping: Keeping,
+    keeping: StateFileWriter,
 }
 
-impl Silences {
+impl GapStatistics {
     /// Loads the statistics. A damaged or missing file counts as empty.
-    pub fn new(begin: &Begin, notes: UnboundedSender<Report>) -> Silences {
-        let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
+    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> GapStatistics {
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
         let nodes: Vec<NodeName> =
             begin.configuration.core.nodes.iter().filter(|n| **n != begin.configuration.core.me).cloned().collect();
         let keepalive = begin.configuration.core.timing.keepalive();
         let book = match store.read(FILE) {
-            Found::Bytes(bytes) => {
+            FileContent::Bytes(bytes) => {
                 let mut book = silences::parse(&bytes, &nodes);
                 silences::change_keepalive(&mut book, silences::keepalive(&bytes).unwrap_or(keepalive), keepalive);
                 book
             }
-            Found::Absent | Found::Unreadable(_) => Book::default(),
+            FileContent::Absent | FileContent::Unreadable(_) => DailyGaps::default(),
         };
         let lost = "cannot save the heartbeat statistics, so fast failure detection must relearn them after a restart";
-        Silences { book, nodes, keepalive, keeping: Keeping::start(store, FILE, lost, notes) }
+        GapStatistics { book, nodes, keepalive, keeping: StateFileWriter::start(store, FILE, lost, notes) }
     }
 
     /// Returns the weekly summary of each known peer, to initialise the core.
@@ -47,14 +47,14 @@ impl Silences {
     }
 
     /// Adds an observation and returns the updated weekly summary.
-    pub fn add(&mut self, node: NodeName, observed: Observed) -> Option<Input> {
+    pub fn add(&mut self, node: NodeName, observed: ObservedGaps) -> Option<Input> {
         if !self.nodes.contains(&node) {
             return None;
         }
         let today = today();
         silences::add(&mut self.book, &node, today, observed);
         let text = silences::keepalive_line(self.keepalive) + &silences::text(&self.book);
-        self.keeping.keep(|| text);
+        self.keeping.save(|| text);
         let observed = silences::week(&self.book, &node, today);
         Some(Input::Gaps { node, observed })
     }

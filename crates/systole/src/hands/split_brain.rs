@@ -1,16 +1,16 @@
 //! Tracks past split brains. The nodes' data may differ afterwards, so each stays a finding on both nodes, across
 //! restarts, until `systole cleanup`.
 
-use super::asides::{Aside, Others};
-use super::found::Picture;
-use super::keeping::Keeping;
-use super::news::Words;
-use super::work::Report;
-use crate::bridge::{Begin, Level};
+use super::asides::{PeerMessage, PeerSender};
+use super::found::OpenFindings;
+use super::keeping::StateFileWriter;
+use super::news::EventFormatter;
+use super::work::TaskReport;
+use crate::bridge::{LogLevel, StartupMessage};
 use crate::protocol::{Finding, FindingKind};
-use crate::state::{Directory, Found, Store, Writer, rights};
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
 use crate::text::several;
-use crate::time::Local;
+use crate::time::LocalTimestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,30 +39,30 @@ pub struct SplitBrains {
     open: BTreeMap<GroupId, Incident>,
     /// The time of the last incident that a peer has reported. Each report comes twice, and a cleanup may lie between.
     reported: BTreeMap<GroupId, u64>,
-    store: Store<Directory>,
+    store: StateStore<DiskDirectory>,
     /// Started by the first change, as most nodes never need its thread.
-    file: Option<Keeping>,
-    peers: Others,
-    picture: watch::Sender<Picture>,
-    reports: UnboundedSender<Report>,
+    file: Option<StateFileWriter>,
+    peers: PeerSender,
+    picture: watch::Sender<OpenFindings>,
+    reports: UnboundedSender<TaskReport>,
 }
 
 impl SplitBrains {
     /// Loads the stored incidents and publishes their finding.
     pub fn open(
-        begin: &Begin,
-        peers: Others,
-        picture: watch::Sender<Picture>,
-        reports: UnboundedSender<Report>,
+        begin: &StartupMessage,
+        peers: PeerSender,
+        picture: watch::Sender<OpenFindings>,
+        reports: UnboundedSender<TaskReport>,
     ) -> SplitBrains {
-        let (groups, words) = (begin.configuration.core.groups.iter(), Words::new(&begin.configuration));
+        let (groups, words) = (begin.configuration.core.groups.iter(), EventFormatter::new(&begin.configuration));
         let names: BTreeMap<_, _> = groups.map(|group| (group.id, words.group(&group.key).to_owned())).collect();
-        let store = Store::new(Directory::new(&begin.state_dir), Writer::Hands);
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
         let stored = read(&store).unwrap_or_else(|| {
             let text = format!(
                 "The file {FILE} in the state directory cannot be read; for past split brains see: systole history"
             );
-            let _ = reports.send(Report::Note { level: Level::Warn, text });
+            let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
             Vec::new()
         });
         let open = stored.into_iter().filter(|(group, _)| names.contains_key(group)).collect();
@@ -76,7 +76,8 @@ impl SplitBrains {
     /// This node has seen that `peer` runs the group too. The peer may never see that, if this node is quick to stop.
     pub fn seen(&mut self, group: GroupId, peer: NodeName, at_ms: u64) {
         if self.open.len() < SENT_MAX {
-            Others { nodes: vec![peer.clone()], ..self.peers.clone() }.hear_twice(Aside::SplitBrain { group, at_ms });
+            PeerSender { nodes: vec![peer.clone()], ..self.peers.clone() }
+                .send_twice(PeerMessage::SplitBrain { group, at_ms });
         }
         self.open.insert(group, Incident { peer, at_ms });
         self.save();
@@ -94,7 +95,7 @@ impl SplitBrains {
     pub fn clean_up(&mut self, group: Option<GroupId>) -> bool {
         let cleared = self.clear(group);
         if cleared {
-            self.peers.hear_twice(Aside::Cleanup(group));
+            self.peers.send_twice(PeerMessage::Cleanup(group));
         }
         cleared
     }
@@ -119,10 +120,11 @@ impl SplitBrains {
 
     fn save(&mut self) {
         let lost = "cannot save the record of a split brain";
-        let file =
-            self.file.get_or_insert_with(|| Keeping::start(self.store.clone(), FILE, lost, self.reports.clone()));
+        let file = self
+            .file
+            .get_or_insert_with(|| StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone()));
         let open = Vec::from_iter(self.open.clone());
-        file.keep(move || rights::text(&open));
+        file.save(move || rights::text(&open));
         self.publish();
     }
 
@@ -137,7 +139,7 @@ impl SplitBrains {
     fn finding(&self) -> Option<Finding> {
         let Incident { peer, at_ms } = self.open.values().max_by_key(|incident| incident.at_ms)?;
         let groups = several(self.open.keys().map(|group| self.names.get(group).map_or("", String::as_str)));
-        let (me, end) = (&self.me, Local::at(*at_ms));
+        let (me, end) = (&self.me, LocalTimestamp::at(*at_ms));
         let (date, time) = (end.date(), end.time());
         let text = format!(
             "a split brain ended on {date} at {time}: {groups} ran on both {me} and {peer}. Compare the data that each has \
@@ -148,10 +150,10 @@ impl SplitBrains {
 }
 
 /// `None` if the file is unreadable or damaged.
-fn read(store: &Store<Directory>) -> Option<Vec<(GroupId, Incident)>> {
+fn read(store: &StateStore<DiskDirectory>) -> Option<Vec<(GroupId, Incident)>> {
     match store.read(FILE) {
-        Found::Absent => Some(Vec::new()),
-        Found::Bytes(bytes) => rights::parse(&bytes),
-        Found::Unreadable(_) => None,
+        FileContent::Absent => Some(Vec::new()),
+        FileContent::Bytes(bytes) => rights::parse(&bytes),
+        FileContent::Unreadable(_) => None,
     }
 }

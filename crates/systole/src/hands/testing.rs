@@ -5,17 +5,19 @@ mod clock;
 
 pub use clock::{Lockstep, VirtualTime, lockstep, skip_time};
 
-use crate::hands::agent::Limits;
-use crate::hands::executor::{Executor, Surroundings};
-use crate::hands::work::Report;
-use crate::protocol::{Detail, Found};
+use crate::hands::agent::ActionTimeouts;
+use crate::hands::executor::{Executor, ExecutorOptions};
+use crate::hands::work::TaskReport;
+use crate::protocol::{FindingDetail, NodeFindings};
 use std::future::Future;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use systole_config::{Configuration, Group, Logging, Realtime, Resource, ResourceKind};
-use systole_core::{Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, NodeName, Outcome, Settings, Timing};
+use systole_config::{Configuration, LoggingConfig, RealtimeConfig, Resource, ResourceGroup, ResourceKind};
+use systole_core::{
+    ClusterSettings, Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, JobOutcome, NodeName, Timing,
+};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// A timeout that no passing test reaches.
@@ -26,10 +28,10 @@ pub const LONG: Duration = Duration::from_secs(60);
 pub const UNTIL_TIMEOUT_IS_ARMED: &str = "yes '' | head -c 1100000";
 
 /// Timeouts that a loaded machine does not trip.
-pub const LONG_LIMITS: Limits = Limits { start: LONG, stop: LONG, monitor: LONG };
+pub const LONG_LIMITS: ActionTimeouts = ActionTimeouts { start: LONG, stop: LONG, monitor: LONG };
 
-pub fn with_limits(limits: Limits) -> Surroundings {
-    Surroundings { limits: Some(limits), ..Surroundings::default() }
+pub fn with_limits(limits: ActionTimeouts) -> ExecutorOptions {
+    ExecutorOptions { limits: Some(limits), ..ExecutorOptions::default() }
 }
 
 /// Runs a test in a thread with a network namespace (and mounts) of its own; both end with the thread.
@@ -75,7 +77,7 @@ pub fn ip(words: &str) -> String {
 }
 
 /// Creates a veth pair: `left` with 10.9.0.1/24, and its far end `right`.
-pub fn cable() {
+pub fn veth_pair() {
     ip("link set lo up");
     ip("link add left type veth peer name right");
     ip("addr add 10.9.0.1/24 brd + dev left");
@@ -113,13 +115,13 @@ pub fn block_until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// A directory of scripted agents that log their actions to one trace.
 #[derive(Debug)]
-pub struct Stage {
+pub struct ScriptedAgents {
     pub dir: tempfile::TempDir,
 }
 
-impl Stage {
-    pub fn new() -> Stage {
-        Stage { dir: tempfile::tempdir().unwrap() }
+impl ScriptedAgents {
+    pub fn new() -> ScriptedAgents {
+        ScriptedAgents { dir: tempfile::tempdir().unwrap() }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -165,7 +167,13 @@ pub fn write_script(path: &Path, text: &str) {
 pub fn resource(word: &str, kind: ResourceKind) -> Resource {
     let arguments = word.split_once("::").map_or("", |(_, rest)| rest);
     let arguments = if arguments.is_empty() { Vec::new() } else { arguments.split("::").map(str::to_owned).collect() };
-    Resource { word: word.to_owned(), kind, arguments, watching: systole_config::Watching::default(), copy: None }
+    Resource {
+        word: word.to_owned(),
+        kind,
+        arguments,
+        watching: systole_config::ServiceOptions::default(),
+        replica_script: None,
+    }
 }
 
 /// An address resource.
@@ -178,8 +186,8 @@ pub fn address(word: &str) -> Resource {
         word: word.to_owned(),
         kind,
         arguments: vec![argument.to_owned()],
-        watching: systole_config::Watching::default(),
-        copy: None,
+        watching: systole_config::ServiceOptions::default(),
+        replica_script: None,
     }
 }
 
@@ -189,25 +197,25 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
     let group = |resources: Vec<Resource>| {
         let key = resources[0].word.clone();
         let line = resources.iter().map(|r| r.word.as_str()).collect::<Vec<_>>().join(" ");
-        Group { id: GroupId::of_key(&key), key, name: None, home: me.clone(), line, resources, follow: None }
+        ResourceGroup { id: GroupId::of_key(&key), key, name: None, home: me.clone(), line, resources, follow: None }
     };
-    let groups: Vec<Group> = groups.into_iter().map(group).collect();
-    let settings = |g: &Group| GroupSettings {
+    let groups: Vec<ResourceGroup> = groups.into_iter().map(group).collect();
+    let settings = |g: &ResourceGroup| GroupSettings {
         id: g.id,
         key: g.key.clone(),
         label: None,
         nodes: vec![me.clone()],
         interfaces: vec![],
-        probe: systole_core::Probing::On,
-        retries: systole_core::Retries::default(),
-        once: false,
+        probe: systole_core::ArpProbeMode::On,
+        retries: systole_core::RetryLimit::default(),
+        has_data: false,
         warm: false,
         follows: false,
-        copy: None,
+        replica: None,
     };
     let second = Duration::from_secs(1);
     Configuration {
-        core: Settings {
+        core: ClusterSettings {
             me: me.clone(),
             nodes: vec![me.clone()],
             timing: Timing::new(second, second * 5, second * 10, second * 30).unwrap(),
@@ -216,7 +224,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             groups: groups.iter().map(settings).collect(),
             pings: vec![],
             outside: false,
-            pulse: false,
+            host_probe: false,
             continuity: true,
             deadping: std::time::Duration::from_secs(10),
             digest: 0,
@@ -224,11 +232,11 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
             third: None,
             fenced: Vec::new(),
         },
-        media: vec![],
+        links: vec![],
         pings: vec![],
         groups,
-        logging: Logging { facility: Some("local0".into()), logfile: None, debugfile: None, debug: 0 },
-        realtime: Realtime { enabled: false, priority: None },
+        logging: LoggingConfig { facility: Some("local0".into()), logfile: None, debugfile: None, debug: 0 },
+        realtime: RealtimeConfig { enabled: false, priority: None },
         environment: vec![("keepalive".into(), "1".into())],
         directory: "/etc/ha.d".into(),
         watchdog: None,
@@ -237,7 +245,7 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         expire: true,
         web: vec![],
         notify: vec![],
-        watching: systole_config::Watching::default(),
+        watching: systole_config::ServiceOptions::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],
@@ -245,47 +253,47 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
 }
 
 /// Returns the script environment for [`configuration`].
-pub fn environment() -> crate::hands::agent::environment::Environment {
-    crate::hands::agent::environment::Environment::new(&configuration(vec![]))
+pub fn environment() -> crate::hands::agent::environment::ScriptEnvironment {
+    crate::hands::agent::environment::ScriptEnvironment::new(&configuration(vec![]))
 }
 
-pub fn found(all: Vec<Detail>) -> Found {
-    Found { findings: all.into_iter().map(Into::into).collect() }
+pub fn found(all: Vec<FindingDetail>) -> NodeFindings {
+    NodeFindings { findings: all.into_iter().map(Into::into).collect() }
 }
 
-/// The lifetime of addresses under [`Bench::one_of_two`]: no loaded machine lets it pass by accident.
+/// The lifetime of addresses under [`ExecutorFixture::one_of_two`]: no loaded machine lets it pass by accident.
 pub const LIFETIME_S: u32 = 58;
 
 /// An executor, and what it reports.
 #[derive(Debug)]
-pub struct Bench {
+pub struct ExecutorFixture {
     pub executor: Executor,
-    pub reports: UnboundedReceiver<Report>,
+    pub reports: UnboundedReceiver<TaskReport>,
     pub notes: Vec<String>,
     pub groups: Vec<GroupId>,
     jobs: u64,
 }
 
-impl Bench {
-    pub fn new(groups: Vec<Vec<Resource>>, around: &Surroundings) -> Bench {
-        Bench::of(&configuration(groups), around)
+impl ExecutorFixture {
+    pub fn new(groups: Vec<Vec<Resource>>, around: &ExecutorOptions) -> ExecutorFixture {
+        ExecutorFixture::of(&configuration(groups), around)
     }
 
     /// Creates the executor of one node in a pair. With `expire`, its addresses last [`LIFETIME_S`].
-    pub fn one_of_two(groups: Vec<Vec<Resource>>, expire: bool) -> Bench {
+    pub fn one_of_two(groups: Vec<Vec<Resource>>, expire: bool) -> ExecutorFixture {
         let mut configuration = configuration(groups);
         configuration.core.nodes.push(NodeName::new("beta").unwrap());
         configuration.expire = expire;
         configuration.core.timing = Timing::new(Duration::from_secs(1), LONG, LONG, LONG).unwrap();
         assert_eq!(configuration.address_lifetime_s(), expire.then_some(LIFETIME_S));
-        Bench::of(&configuration, &Surroundings::default())
+        ExecutorFixture::of(&configuration, &ExecutorOptions::default())
     }
 
-    pub fn of(configuration: &Configuration, around: &Surroundings) -> Bench {
+    pub fn of(configuration: &Configuration, around: &ExecutorOptions) -> ExecutorFixture {
         let (tell, reports) = unbounded_channel();
         let executor = Executor::with(configuration, tell, around);
         let groups = configuration.groups.iter().map(|g| g.id).collect();
-        Bench { executor, reports, notes: Vec::new(), groups, jobs: 0 }
+        ExecutorFixture { executor, reports, notes: Vec::new(), groups, jobs: 0 }
     }
 
     /// Virtual time that passes only while no agent runs, for tests of retries and intervals.
@@ -308,21 +316,21 @@ impl Bench {
     }
 
     /// Waits for the next job to finish, collecting other reports in `notes`.
-    pub async fn next_done(&mut self) -> (JobId, Outcome) {
+    pub async fn next_done(&mut self) -> (JobId, JobOutcome) {
         loop {
             match self.reports.recv().await.unwrap() {
-                Report::News(Input::JobDone { id, outcome, .. }) => return (id, outcome),
-                Report::Note { level, text } => self.notes.push(format!("{level:?} {text}")),
-                Report::News(Input::ResourceFailed { why, .. }) => self.notes.push(format!("Failed {why}")),
-                Report::News(Input::EndedAfterAll { .. }) => self.notes.push("EndedAfterAll".to_owned()),
-                Report::News(_)
-                | Report::Placed { .. }
-                | Report::Readdressed(_)
-                | Report::Reached { .. }
-                | Report::Told(_)
-                | Report::Mended(_) => {}
-                Report::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
-                Report::Listed(_, all) => {
+                TaskReport::Input(Input::JobDone { id, outcome, .. }) => return (id, outcome),
+                TaskReport::Log { level, text } => self.notes.push(format!("{level:?} {text}")),
+                TaskReport::Input(Input::ResourceFailed { why, .. }) => self.notes.push(format!("Failed {why}")),
+                TaskReport::Input(Input::EndedAfterAll { .. }) => self.notes.push("EndedAfterAll".to_owned()),
+                TaskReport::Input(_)
+                | TaskReport::Placed { .. }
+                | TaskReport::Readdressed(_)
+                | TaskReport::Reached { .. }
+                | TaskReport::Event(_)
+                | TaskReport::Resolved(_) => {}
+                TaskReport::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
+                TaskReport::Listed(_, all) => {
                     self.notes.extend(found(all).findings.iter().map(|one| format!("Services {}", one.text)))
                 }
             }
@@ -330,7 +338,7 @@ impl Bench {
     }
 
     /// Runs a job to completion.
-    pub async fn work(&mut self, group: usize, kind: JobKind) -> Outcome {
+    pub async fn work(&mut self, group: usize, kind: JobKind) -> JobOutcome {
         let id = self.begin(group, kind);
         let (done, outcome) = self.next_done().await;
         assert_eq!(done, id);
@@ -341,18 +349,18 @@ impl Bench {
     pub async fn note(&mut self, words: &str) {
         while !self.notes.iter().any(|note| note.contains(words)) {
             match self.reports.recv().await.unwrap() {
-                Report::Note { level, text } => self.notes.push(format!("{level:?} {text}")),
-                done @ Report::News(Input::JobDone { .. }) => panic!("waiting for {words:?}, got {done:?}"),
-                Report::News(Input::ResourceFailed { why, .. }) => self.notes.push(format!("Failed {why}")),
-                Report::News(Input::EndedAfterAll { .. }) => self.notes.push("EndedAfterAll".to_owned()),
-                Report::News(_)
-                | Report::Placed { .. }
-                | Report::Readdressed(_)
-                | Report::Reached { .. }
-                | Report::Told(_)
-                | Report::Mended(_) => {}
-                Report::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
-                Report::Listed(_, all) => {
+                TaskReport::Log { level, text } => self.notes.push(format!("{level:?} {text}")),
+                done @ TaskReport::Input(Input::JobDone { .. }) => panic!("waiting for {words:?}, got {done:?}"),
+                TaskReport::Input(Input::ResourceFailed { why, .. }) => self.notes.push(format!("Failed {why}")),
+                TaskReport::Input(Input::EndedAfterAll { .. }) => self.notes.push("EndedAfterAll".to_owned()),
+                TaskReport::Input(_)
+                | TaskReport::Placed { .. }
+                | TaskReport::Readdressed(_)
+                | TaskReport::Reached { .. }
+                | TaskReport::Event(_)
+                | TaskReport::Resolved(_) => {}
+                TaskReport::Found(finding) => self.notes.push(format!("Found {}", finding.text)),
+                TaskReport::Listed(_, all) => {
                     self.notes.extend(found(all).findings.iter().map(|one| format!("Services {}", one.text)))
                 }
             }

@@ -3,18 +3,18 @@
 
 mod dying;
 
-use super::live;
+use super::run;
 use super::testing::{LONG, until};
-use super::work::{Report, Work};
-use crate::bridge::{Begin, Errand, Level, ToHands, ToHeart};
+use super::work::{GroupExecutor, TaskReport};
+use crate::bridge::{GroupRequest, LogLevel, StartupMessage, ToHands, ToHeart};
 use crate::samples::status;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use systole_config::{Configuration, Group, LogTarget, Logging, Realtime};
+use systole_config::{Configuration, LogTarget, LoggingConfig, RealtimeConfig, ResourceGroup};
 use systole_core::{
-    Answer, Ask, AskId, Condition, Failback, Generation, GroupId, Input, Job, JobId, JobKind, NodeName, Outcome, Reply,
-    Sequence, Settings, Timing, Uuid, Wire,
+    ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Failback, Generation, GroupCondition, GroupId,
+    Input, Job, JobId, JobKind, JobOutcome, NetworkResponse, NodeName, RequestId, Sequence, Timing, Uuid,
 };
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
@@ -22,10 +22,10 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
 /// Returns the start-up message for node alpha, with one group per home node.
-pub fn begin(dir: &Path) -> Begin {
+pub fn begin(dir: &Path) -> StartupMessage {
     let node = |name: &str| NodeName::new(name).unwrap();
     let ms = Duration::from_millis;
-    let group = |key: &str, home: &str, line: &str| Group {
+    let group = |key: &str, home: &str, line: &str| ResourceGroup {
         id: GroupId::of_key(key),
         key: key.into(),
         name: None,
@@ -34,7 +34,7 @@ pub fn begin(dir: &Path) -> Begin {
         resources: Vec::new(),
         follow: None,
     };
-    let core = Settings {
+    let core = ClusterSettings {
         me: node("alpha"),
         nodes: vec![node("alpha"), node("beta")],
         timing: Timing::new(ms(100), ms(500), ms(1000), ms(2000)).unwrap(),
@@ -43,7 +43,7 @@ pub fn begin(dir: &Path) -> Begin {
         groups: Vec::new(),
         pings: vec![],
         outside: false,
-        pulse: false,
+        host_probe: false,
         continuity: true,
         deadping: std::time::Duration::from_secs(10),
         digest: 0,
@@ -53,11 +53,11 @@ pub fn begin(dir: &Path) -> Begin {
     };
     let configuration = Configuration {
         core,
-        media: Vec::new(),
+        links: Vec::new(),
         pings: Vec::new(),
         groups: vec![group("web", "alpha", "alpha web apache2"), group("mail", "beta", "beta mail")],
-        logging: Logging { facility: None, logfile: None, debugfile: Some(dir.join("log")), debug: 1 },
-        realtime: Realtime { enabled: false, priority: None },
+        logging: LoggingConfig { facility: None, logfile: None, debugfile: Some(dir.join("log")), debug: 1 },
+        realtime: RealtimeConfig { enabled: false, priority: None },
         environment: Vec::new(),
         directory: dir.to_owned(),
         watchdog: None,
@@ -66,14 +66,14 @@ pub fn begin(dir: &Path) -> Begin {
         expire: true,
         web: vec![],
         notify: vec![],
-        watching: systole_config::Watching::default(),
+        watching: systole_config::ServiceOptions::default(),
         witness: None,
         idle_fence_lines: Vec::new(),
         fences: vec![],
     };
     let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));
     let life = (Uuid(*b"sixteen of bytes"), Generation(5));
-    Begin {
+    StartupMessage {
         configuration,
         state_dir,
         run_dir,
@@ -90,7 +90,7 @@ pub fn begin(dir: &Path) -> Begin {
 
 /// The behaviour and call log of the fake executor. The inspection waits for `gate`.
 #[derive(Debug, Default, Clone)]
-struct Script {
+struct ExecutorScript {
     done: Arc<Mutex<Vec<String>>>,
     gate: Option<Arc<Notify>>,
     /// A stop fails.
@@ -100,8 +100,8 @@ struct Script {
 }
 
 struct Scripted {
-    script: Script,
-    reports: mpsc::UnboundedSender<Report>,
+    script: ExecutorScript,
+    reports: mpsc::UnboundedSender<TaskReport>,
 }
 
 impl Scripted {
@@ -110,36 +110,36 @@ impl Scripted {
     }
 
     fn report(&self, news: Input) {
-        let _ = self.reports.send(Report::News(news));
+        let _ = self.reports.send(TaskReport::Input(news));
     }
 }
 
-impl super::readiness::Groups for Scripted {
-    fn runners(&self) -> Vec<Arc<super::executor::Runner>> {
+impl super::readiness::RunnerSource for Scripted {
+    fn runners(&self) -> Vec<Arc<super::executor::GroupRunner>> {
         Vec::new()
     }
 }
 
-impl Work for Scripted {
-    fn carry_out(&mut self, errand: Errand) {
+impl GroupExecutor for Scripted {
+    fn carry_out(&mut self, errand: GroupRequest) {
         match errand {
-            Errand::Do(job) => {
+            GroupRequest::Do(job) => {
                 self.note(format!("run {}", job.id.0));
                 if job.kind == JobKind::Start {
-                    self.report(Input::JobDone { id: job.id, group: job.group, outcome: Outcome::Done });
+                    self.report(Input::JobDone { id: job.id, group: job.group, outcome: JobOutcome::Done });
                 }
             }
-            Errand::Maintain { groups, lifetime_s, .. } => {
+            GroupRequest::Maintain { groups, lifetime_s, .. } => {
                 self.note(format!("maintain {groups:?} for {lifetime_s} s"));
                 self.script.spares = (!groups.is_empty()).then_some(Duration::from_secs(lifetime_s.into()));
             }
-            Errand::Leave { groups, lifetime_s, .. } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
-            Errand::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
-            Errand::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
-            Errand::Withhold { .. } => {}
-            Errand::Probe { group, span_ms } => {
+            GroupRequest::Leave { groups, lifetime_s, .. } => self.note(format!("leave {groups:?} for {lifetime_s} s")),
+            GroupRequest::Steer { steer, .. } => self.note(format!("steer {steer:?}")),
+            GroupRequest::Keep { groups, .. } => self.note(format!("keep {groups:?}")),
+            GroupRequest::Withhold { .. } => {}
+            GroupRequest::Probe { group, span_ms } => {
                 self.note(format!("probe within {span_ms} ms"));
-                self.report(Input::Reply(Reply::Probed { group, wire: Wire::Silent }));
+                self.report(Input::Reply(NetworkResponse::Probed { group, wire: ArpProbeResult::Silent }));
             }
         }
     }
@@ -150,47 +150,47 @@ impl Work for Scripted {
     fn spares_for(&self) -> Option<Duration> {
         self.script.spares
     }
-    async fn inspect_all(&mut self) -> Vec<(GroupId, Condition)> {
+    async fn inspect_all(&mut self) -> Vec<(GroupId, GroupCondition)> {
         if let Some(gate) = &self.script.gate {
             gate.notified().await;
         }
         self.note("inspect".into());
-        vec![(GroupId::of_key("web"), Condition::Stopped)]
+        vec![(GroupId::of_key("web"), GroupCondition::Stopped)]
     }
     async fn release_everything(&mut self) -> bool {
         tokio::task::yield_now().await;
         let text = "Running /etc/init.d/apache2 stop".into();
-        let _ = self.reports.send(Report::Note { level: Level::Info, text });
+        let _ = self.reports.send(TaskReport::Log { level: LogLevel::Info, text });
         self.note("release".into());
         !self.script.stuck
     }
 }
 
-struct Heart {
+struct FakeHeart {
     socket: BufReader<UnixStream>,
     hands: JoinHandle<anyhow::Result<()>>,
-    script: Script,
+    script: ExecutorScript,
     dir: tempfile::TempDir,
 }
 
-impl Heart {
-    async fn start(script: Script) -> Heart {
-        Heart::start_in(tempfile::tempdir().unwrap(), script).await
+impl FakeHeart {
+    async fn start(script: ExecutorScript) -> FakeHeart {
+        FakeHeart::start_in(tempfile::tempdir().unwrap(), script).await
     }
 
-    async fn start_in(dir: tempfile::TempDir, script: Script) -> Heart {
+    async fn start_in(dir: tempfile::TempDir, script: ExecutorScript) -> FakeHeart {
         let (ours, theirs) = UnixStream::pair().unwrap();
         let given = script.clone();
-        let hands = tokio::spawn(live(theirs, move |_: &Begin, reports| Scripted { script: given, reports }));
-        let mut heart = Heart { socket: BufReader::new(ours), hands, script, dir };
+        let hands = tokio::spawn(run(theirs, move |_: &StartupMessage, reports| Scripted { script: given, reports }));
+        let mut heart = FakeHeart { socket: BufReader::new(ours), hands, script, dir };
         let first = ToHands::Begin(Box::new(begin(heart.dir.path())));
         heart.say(&first).await;
         heart
     }
 
-    async fn ready() -> Heart {
-        let mut heart = Heart::start(Script::default()).await;
-        let found = vec![(GroupId::of_key("web"), Condition::Stopped)];
+    async fn ready() -> FakeHeart {
+        let mut heart = FakeHeart::start(ExecutorScript::default()).await;
+        let found = vec![(GroupId::of_key("web"), GroupCondition::Stopped)];
         assert_eq!(heart.hear().await, ToHeart::Ready { found });
         heart
     }
@@ -208,7 +208,7 @@ impl Heart {
 
     /// Waits for the exit, and returns the directory and the call log.
     async fn ended(self) -> (tempfile::TempDir, Vec<String>) {
-        let Heart { hands, script, dir, .. } = self;
+        let FakeHeart { hands, script, dir, .. } = self;
         tokio::time::timeout(LONG, hands).await.expect("hands ends").unwrap().unwrap();
         let done = script.done.lock().unwrap().clone();
         (dir, done)
@@ -236,11 +236,11 @@ fn job(id: u64, kind: JobKind) -> Job {
 
 #[tokio::test]
 async fn jobs_go_to_the_executor_and_their_ends_to_heart() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     let group = GroupId::of_key("web");
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
-    assert_eq!(heart.hear().await, ToHeart::News(Input::JobDone { id: JobId(1), group, outcome: Outcome::Done }));
-    heart.say(&ToHands::Errand(Errand::Do(job(2, JobKind::Stop)))).await;
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert_eq!(heart.hear().await, ToHeart::Input(Input::JobDone { id: JobId(1), group, outcome: JobOutcome::Done }));
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(2, JobKind::Stop)))).await;
     heart.say(&ToHands::End).await;
     let (_dir, done) = heart.ended().await;
     assert_eq!(done, ["inspect", "run 1", "run 2"], "End releases nothing: heart has seen to it");
@@ -248,9 +248,9 @@ async fn jobs_go_to_the_executor_and_their_ends_to_heart() {
 
 #[tokio::test]
 async fn end_writes_everything_and_removes_the_socket() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     drop(heart.control().await);
-    heart.say(&ToHands::Log { level: Level::Info, text: "last words".into() }).await;
+    heart.say(&ToHands::Log { level: LogLevel::Info, text: "last words".into() }).await;
     heart.say(&ToHands::Remember { generation: 1_795_368_773 }).await;
     heart.say(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
@@ -267,15 +267,15 @@ async fn end_writes_everything_and_removes_the_socket() {
 #[tokio::test]
 async fn the_log_goes_on_during_the_first_look_and_jobs_wait_for_its_end() {
     let gate = Arc::new(Notify::new());
-    let script = Script { gate: Some(gate.clone()), ..Script::default() };
-    let mut heart = Heart::start(script).await;
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
-    heart.say(&ToHands::Log { level: Level::Info, text: "still looking".into() }).await;
+    let script = ExecutorScript { gate: Some(gate.clone()), ..ExecutorScript::default() };
+    let mut heart = FakeHeart::start(script).await;
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    heart.say(&ToHands::Log { level: LogLevel::Info, text: "still looking".into() }).await;
     heart.logs("still looking").await;
     assert!(heart.script.done.lock().unwrap().is_empty());
     gate.notify_one();
     assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
-    assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { id: JobId(1), .. })));
+    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { id: JobId(1), .. })));
     heart.say(&ToHands::End).await;
     let (dir, done) = heart.ended().await;
     assert_eq!(done, ["inspect", "run 1"]);
@@ -284,19 +284,23 @@ async fn the_log_goes_on_during_the_first_look_and_jobs_wait_for_its_end() {
 
 #[tokio::test]
 async fn questions_of_people_reach_heart_and_its_answers_them() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     let (mut one, mut two) = (heart.control().await, heart.control().await);
     one.write_all(b"{\"ask\":\"status\"}\n").await.unwrap();
-    let ToHeart::News(Input::Asked { id, ask: Ask::Status }) = heart.hear().await else { panic!("a status was asked") };
-    assert_ne!(id, AskId(u64::MAX), "heart's own number");
+    let ToHeart::Input(Input::Requested { id, ask: ClusterRequest::Status }) = heart.hear().await else {
+        panic!("a status was asked")
+    };
+    assert_ne!(id, RequestId(u64::MAX), "heart's own number");
     two.write_all(b"{\"ask\":{\"move\":{\"group\":\"web\",\"node\":\"beta\"}}}\n").await.unwrap();
-    let ToHeart::News(Input::Asked { id: second, ask: Ask::Move { .. } }) = heart.hear().await else {
+    let ToHeart::Input(Input::Requested { id: second, ask: ClusterRequest::Move { .. } }) = heart.hear().await else {
         panic!("a move was asked")
     };
     assert_ne!(id, second);
-    heart.say(&ToHands::Answer { id: AskId(7), answer: Answer::Done { said: "for an older hands".into() } }).await;
-    heart.say(&ToHands::Answer { id: second, answer: Answer::Refused { why: "beta is dead".into() } }).await;
-    heart.say(&ToHands::Answer { id, answer: Answer::Status(Box::new(status())) }).await;
+    heart
+        .say(&ToHands::Answer { id: RequestId(7), answer: ClusterResponse::Done { said: "for an older hands".into() } })
+        .await;
+    heart.say(&ToHands::Answer { id: second, answer: ClusterResponse::Refused { why: "beta is dead".into() } }).await;
+    heart.say(&ToHands::Answer { id, answer: ClusterResponse::Status(Box::new(status())) }).await;
     let mut line = String::new();
     two.read_line(&mut line).await.unwrap();
     assert_eq!(line, "{\"age_ms\":0,\"answer\":{\"refused\":{\"why\":\"beta is dead\"}}}\n");
@@ -310,10 +314,10 @@ async fn questions_of_people_reach_heart_and_its_answers_them() {
 
 #[tokio::test]
 async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     heart.socket.write_all(b"{\"do\":\x1b\n").await.unwrap();
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
-    assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { .. })));
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { .. })));
     heart.say(&ToHands::End).await;
     let (dir, _) = heart.ended().await;
     assert!(log(&dir).contains("Cannot parse a message from the heart process"), "{}", log(&dir));
@@ -324,13 +328,13 @@ async fn a_broken_line_of_heart_is_logged_and_the_next_one_counts() {
 #[tokio::test]
 async fn signals_to_hands_are_noted_and_nothing_else() {
     use rustix::process::{Signal, getpid, kill_process};
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     for (signal, name) in [(Signal::TERM, "SIGTERM"), (Signal::INT, "SIGINT"), (Signal::HUP, "SIGHUP")] {
         kill_process(getpid(), signal).unwrap();
         heart.logs(&format!("The hands process ignored {name}; the heart process handles signals.")).await;
     }
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
-    assert!(matches!(heart.hear().await, ToHeart::News(Input::JobDone { .. })), "it still works");
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
+    assert!(matches!(heart.hear().await, ToHeart::Input(Input::JobDone { .. })), "it still works");
     heart.say(&ToHands::End).await;
     assert_eq!(heart.ended().await.1, ["inspect", "run 1"]);
 }
@@ -353,7 +357,7 @@ async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
     // A file in place of the directory makes writes fail even for root.
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("state"), "").unwrap();
-    let mut heart = Heart::start_in(dir, Script::default()).await;
+    let mut heart = FakeHeart::start_in(dir, ExecutorScript::default()).await;
     assert!(matches!(heart.hear().await, ToHeart::Ready { .. }));
     heart.say(&ToHands::Remember { generation: 5 }).await;
     heart.say(&ToHands::End).await;
@@ -363,7 +367,7 @@ async fn a_state_directory_that_cannot_be_written_is_an_error_line() {
 
 #[tokio::test]
 async fn how_far_peers_were_heard_is_kept_beside_what_was_known() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     let file = heart.dir.path().join("state/peers");
     let beta = NodeName::new("beta").unwrap();
     for number in [1, 1001] {
@@ -380,6 +384,6 @@ async fn how_far_peers_were_heard_is_kept_beside_what_was_known() {
 async fn hands_does_not_begin_without_begin() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     ours.write_all(b"\"end\"\n").await.unwrap();
-    let ended = live(theirs, |_: &Begin, _| -> Scripted { panic!("nothing to make an executor for") }).await;
+    let ended = run(theirs, |_: &StartupMessage, _| -> Scripted { panic!("nothing to make an executor for") }).await;
     assert!(ended.unwrap_err().to_string().contains("expected the start-up message"));
 }

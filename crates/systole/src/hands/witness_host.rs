@@ -1,13 +1,13 @@
 //! Finds a witness that runs on one of the two nodes, or an etcd whose quorum needs a member there. Both fail with that node.
 
-use super::folder::etcd::Etcd;
-use super::work::Report;
+use super::folder::etcd::EtcdStore;
+use super::work::TaskReport;
 use crate::machine::surroundings::interfaces;
 use crate::media::resolve;
 use crate::protocol::{Finding, FindingKind};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_config::{Configuration, Folder, Witness};
+use systole_config::{Configuration, StoreLocation, WitnessConfig};
 use systole_core::NodeName;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
@@ -22,7 +22,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
 pub struct WitnessHost(watch::Sender<Vec<IpAddr>>);
 
 impl WitnessHost {
-    pub(super) fn start(configuration: &Configuration, reports: UnboundedSender<Report>) -> WitnessHost {
+    pub(super) fn start(configuration: &Configuration, reports: UnboundedSender<TaskReport>) -> WitnessHost {
         let (sender, receiver) = watch::channel(Vec::new());
         if configuration.witness.is_some() {
             tokio::spawn(check(configuration.clone(), receiver, reports));
@@ -37,16 +37,20 @@ impl WitnessHost {
     }
 }
 
-async fn check(configuration: Configuration, mut peer: watch::Receiver<Vec<IpAddr>>, reports: UnboundedSender<Report>) {
+async fn check(
+    configuration: Configuration,
+    mut peer: watch::Receiver<Vec<IpAddr>>,
+    reports: UnboundedSender<TaskReport>,
+) {
     let every = match configuration.witness {
-        Some(Witness::Folder(Folder::Etcd(_))) => configuration.core.timing.deadtime().max(SHORTEST_PAUSE),
+        Some(WitnessConfig::Store(StoreLocation::Etcd(_))) => configuration.core.timing.deadtime().max(SHORTEST_PAUSE),
         _ => CHECK_EVERY,
     };
     loop {
         let peer_addresses = peer.borrow_and_update().clone();
         let _ = reports.send(match find(&configuration, peer_addresses).await {
-            Some(dependence) => Report::Found(Finding::new(FindingKind::WitnessHost, dependence)),
-            None => Report::Mended(FindingKind::WitnessHost.into()),
+            Some(dependence) => TaskReport::Found(Finding::new(FindingKind::WitnessHost, dependence)),
+            None => TaskReport::Resolved(FindingKind::WitnessHost.into()),
         });
         if let Ok(Err(_)) = tokio::time::timeout(every, peer.changed()).await {
             return;
@@ -59,32 +63,32 @@ pub async fn find(configuration: &Configuration, peer_addresses: Vec<IpAddr>) ->
     let witness = configuration.witness.as_ref()?;
     let (place, me, nodes) = (witness.clone(), configuration.core.me.clone(), configuration.core.nodes.clone());
     let hosts = tokio::task::spawn_blocking(move || hosting_nodes(&place, &me, nodes, &peer_addresses)).await.ok()?;
-    if let Some((node, _)) = hosts.iter().find(|(_, servers)| Witness::lacks_majority(servers)) {
+    if let Some((node, _)) = hosts.iter().find(|(_, servers)| WitnessConfig::lacks_majority(servers)) {
         return Some(witness.explain_host(node));
     }
-    let (Witness::Folder(Folder::Etcd(etcd)), false) = (witness, hosts.is_empty()) else { return None };
-    let down = Etcd::new(etcd, &configuration.directory).members_down().await?;
+    let (WitnessConfig::Store(StoreLocation::Etcd(etcd)), false) = (witness, hosts.is_empty()) else { return None };
+    let down = EtcdStore::new(etcd, &configuration.directory).members_down().await?;
     // Without any member the store itself fails, and that is reported.
     if !down.contains(&false) {
         return None;
     }
     let lost_with =
         |servers: &[bool]| servers.iter().zip(&down).map(|(on_node, down)| *on_node || *down).collect::<Vec<_>>();
-    let (node, _) = hosts.iter().find(|(_, servers)| Witness::lacks_majority(&lost_with(servers)))?;
+    let (node, _) = hosts.iter().find(|(_, servers)| WitnessConfig::lacks_majority(&lost_with(servers)))?;
     let (member, _) = etcd.members.iter().zip(&down).find(|(_, down)| **down)?;
     Some(format!(
         "the etcd member {member} is down or unreachable, so the witness is lost when {node} fails: bring that member back"
     ))
 }
 
-/// The nodes that run servers of the witness, each with [`Witness::servers_on`]. Blocks while names are resolved.
+/// The nodes that run servers of the witness, each with [`WitnessConfig::servers_on`]. Blocks while names are resolved.
 fn hosting_nodes(
-    witness: &Witness,
+    witness: &WitnessConfig,
     me: &NodeName,
     nodes: Vec<NodeName>,
     peer: &[IpAddr],
 ) -> Vec<(NodeName, Vec<bool>)> {
-    let networks = interfaces::found().unwrap_or_default().into_iter().flat_map(|interface| interface.networks);
+    let networks = interfaces::list().unwrap_or_default().into_iter().flat_map(|interface| interface.networks);
     let own: Vec<IpAddr> = networks.map(|(address, _)| address).collect();
     let with_servers = |node: NodeName| {
         let servers = witness.servers_on(&node, if node == *me { &own } else { peer }, resolve::addresses);

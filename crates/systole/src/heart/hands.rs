@@ -1,6 +1,6 @@
 //! Starts and restarts the hands process and exchanges messages with it, without ever blocking.
 
-use crate::bridge::{self, Begin, LINE_MAX, Level, ToHands, ToHeart, take_lines};
+use crate::bridge::{self, LINE_MAX, LogLevel, StartupMessage, ToHands, ToHeart, take_lines};
 use crate::protocol::Finding;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use systole_core::Generation;
-use systole_core::record::Entry;
+use systole_core::record::RecordingEntry;
 
 /// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;
@@ -19,13 +19,13 @@ const PAUSE_NS: u64 = 1_000_000_000;
 const REAP_NS: u64 = 10_000_000;
 
 /// The child process and the buffers of the bridge.
-pub struct Hands {
-    begin: Begin,
+pub struct HandsProcess {
+    begin: StartupMessage,
     child: Option<Child>,
     socket: Option<UnixStream>,
     outgoing: Vec<u8>,
     /// True if `outgoing` contains more than recording entries.
-    presses: bool,
+    urgent: bool,
     incoming: Vec<u8>,
     started_at_ns: u64,
     /// The serial number of the current child.
@@ -36,21 +36,21 @@ pub struct Hands {
 }
 
 /// The result of reading from the child.
-pub enum Heard {
+pub enum HandsInput {
     Lines(Vec<ToHeart>),
     /// The child has exited or sent a malformed message.
     Gone,
 }
 
-impl Hands {
+impl HandsProcess {
     /// Creates the handle without starting the child.
-    pub fn new(begin: Begin) -> Hands {
-        Hands {
+    pub fn new(begin: StartupMessage) -> HandsProcess {
+        HandsProcess {
             begin,
             child: None,
             socket: None,
             outgoing: Vec::new(),
-            presses: false,
+            urgent: false,
             incoming: Vec::new(),
             started_at_ns: 0,
             life: 0,
@@ -78,9 +78,9 @@ impl Hands {
         self.begin.again = true;
         self.outgoing.clear();
         self.incoming.clear();
-        self.say(&begin);
+        self.queue(&begin);
         if let Some(text) = self.note.take() {
-            self.log(Level::Error, text);
+            self.log(LogLevel::Error, text);
         }
     }
 
@@ -130,18 +130,18 @@ impl Hands {
     }
 
     /// Queues a log line.
-    pub fn log(&mut self, level: Level, text: String) {
-        self.say(&ToHands::Log { level, text });
+    pub fn log(&mut self, level: LogLevel, text: String) {
+        self.queue(&ToHands::Log { level, text });
     }
 
     /// Reports a finding, which also survives restarts of the hands process.
     pub fn found(&mut self, finding: Finding) {
-        self.say(&ToHands::Found(finding));
+        self.queue(&ToHands::Found(finding));
     }
 
-    /// Queues a message for the next [`Hands::send`], so that all output for one input arrives together. Without a
+    /// Queues a message for the next [`HandsProcess::send`], so that all output for one input arrives together. Without a
     /// child the message is dropped; the next child gets the current state instead.
-    pub fn say(&mut self, line: &ToHands) {
+    pub fn queue(&mut self, line: &ToHands) {
         // Keep the start-up message current for the next child.
         match line {
             ToHands::Remember { generation } => self.begin.life.1 = Generation(*generation),
@@ -157,7 +157,7 @@ impl Hands {
             Ok(mut bytes) => {
                 bytes.push(b'\n');
                 self.outgoing.extend_from_slice(&bytes);
-                self.presses = true;
+                self.urgent = true;
             }
             Err(e) => self.note = Some(format!("Cannot encode a message for the hands process: {e}.")),
         }
@@ -174,7 +174,7 @@ impl Hands {
     }
 
     /// Kills a child that has not responded for `for_ns`.
-    pub fn hangs(&mut self, for_ns: u64) {
+    pub fn kill_hung(&mut self, for_ns: u64) {
         let seconds = for_ns / 1_000_000_000;
         self.note = Some(format!("The process that runs the resources did not answer for {seconds} s and was killed."));
         self.kill();
@@ -190,7 +190,7 @@ impl Hands {
     ///
     /// # Errors
     /// The line is too long; nothing was queued.
-    pub fn record(&mut self, entry: &Entry) -> std::io::Result<usize> {
+    pub fn record(&mut self, entry: &RecordingEntry) -> std::io::Result<usize> {
         let line = bridge::record_line(entry)?;
         self.outgoing.extend_from_slice(&line);
         Ok(line.len())
@@ -198,14 +198,14 @@ impl Hands {
 
     /// Flushes the queue, unless it contains only recording entries.
     pub fn send(&mut self) {
-        if self.presses {
+        if self.urgent {
             self.write();
         }
     }
 
     /// Writes as much as the socket accepts. Kills a child that has stopped reading.
     pub fn write(&mut self) {
-        self.presses = false;
+        self.urgent = false;
         let Some(socket) = &mut self.socket else { return };
         while !self.outgoing.is_empty() {
             match socket.write(&self.outgoing) {
@@ -223,22 +223,22 @@ impl Hands {
     }
 
     /// Reads all available messages.
-    pub fn listen(&mut self) -> Heard {
-        let Some(socket) = &mut self.socket else { return Heard::Lines(Vec::new()) };
+    pub fn receive(&mut self) -> HandsInput {
+        let Some(socket) = &mut self.socket else { return HandsInput::Lines(Vec::new()) };
         let mut chunk = [0_u8; 16 * 1024];
         loop {
             match socket.read(&mut chunk) {
-                Ok(0) => return Heard::Gone,
+                Ok(0) => return HandsInput::Gone,
                 Ok(n) => self.incoming.extend_from_slice(chunk.get(..n).unwrap_or_default()),
                 Err(e) if e.kind() == ErrorKind::WouldBlock => break,
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(_) => return Heard::Gone,
+                Err(_) => return HandsInput::Gone,
             }
             if self.incoming.len() > LINE_MAX {
                 break;
             }
         }
-        take_lines(&mut self.incoming).map_or(Heard::Gone, Heard::Lines)
+        take_lines(&mut self.incoming).map_or(HandsInput::Gone, HandsInput::Lines)
     }
 
     /// Disposes of a dead or broken child and schedules the restart.
@@ -250,7 +250,7 @@ impl Hands {
     }
 
     /// Detaches the child, so that it can outlive this process.
-    pub fn stays(&mut self) {
+    pub fn detach(&mut self) {
         self.child = None;
     }
 

@@ -1,10 +1,10 @@
 //! Establishes the identity of this incarnation. Its disk access happens before the process becomes real-time.
 
 use crate::machine::random;
-use crate::state::{self, Directory, Store, Writer};
+use crate::state::{self, DiskDirectory, StateStore, WriterProcess};
 use std::io;
 use std::path::Path;
-use systole_core::{Identity, Uuid};
+use systole_core::{NodeIdentity, Uuid};
 use systole_sys::wait;
 
 /// Loads or creates the identity, increments the generation, and loads the peers' state. Also returns warnings about
@@ -13,16 +13,16 @@ use systole_sys::wait;
 /// # Errors
 /// Fails only if there is no randomness for a new UUID. Damaged files are replaced, because they must not keep a node
 /// from starting.
-pub fn load(dir: &Path) -> io::Result<(Identity, Vec<String>)> {
+pub fn load(dir: &Path) -> io::Result<(NodeIdentity, Vec<String>)> {
     load_at(dir, wait::wall_ms() / 1000)
 }
 
-fn load_at(dir: &Path, now_s: u64) -> io::Result<(Identity, Vec<String>)> {
-    let store = Store::new(Directory::new(dir), Writer::Heart);
+fn load_at(dir: &Path, now_s: u64) -> io::Result<(NodeIdentity, Vec<String>)> {
+    let store = StateStore::new(DiskDirectory::new(dir), WriterProcess::Heart);
     let (identity, warnings) = state::load(&store, dir, now_s, fresh_uuid)?;
     // Start even without randomness, at the cost of weaker replay protection.
     let chance = random().map_or(0, u32::from_ne_bytes);
-    Ok((Identity { chance, ..identity }, warnings))
+    Ok((NodeIdentity { sequence_seed: chance, ..identity }, warnings))
 }
 
 fn fresh_uuid() -> io::Result<Uuid> {

@@ -6,16 +6,16 @@ use std::fs::File;
 const FRESH_NS: u64 = 1_000_000_000;
 
 /// The open /proc/loadavg and its cached content.
-pub struct Load {
+pub struct LoadAverage {
     file: Option<File>,
     line: String,
     read_ns: u64,
 }
 
-impl Load {
+impl LoadAverage {
     /// Opens /proc/loadavg. A failure is ignored.
-    pub fn open() -> Load {
-        Load { file: File::open("/proc/loadavg").ok(), line: String::new(), read_ns: 0 }
+    pub fn open() -> LoadAverage {
+        LoadAverage { file: File::open("/proc/loadavg").ok(), line: String::new(), read_ns: 0 }
     }
 
     /// Returns the content without its newline, or `n/a` like Heartbeat.

@@ -13,37 +13,37 @@ mod recorder;
 mod rejects;
 mod watchdog;
 
-use crate::bridge::{Begin, Level};
-use crate::machine::{draw_life, running};
-use crate::media::witness::Place;
+use crate::bridge::{LogLevel, StartupMessage};
+use crate::machine::{new_session_id, running};
+use crate::media::witness::WitnessEndpoint;
 use crate::paths::Paths;
 use crate::protocol::{Finding, FindingKind};
 use crate::state::accepted;
 use anyhow::Context;
 use std::process::ExitCode;
-use systole_config::{Configuration, LogTarget, Sources};
+use systole_config::{ConfigSources, Configuration, LogTarget};
 use systole_sys::realtime::{self, RealtimeError};
-use systole_sys::signals::{Signal, Signals};
-use systole_wire::{Keys, Session};
+use systole_sys::signals::{Signal, SignalPipe};
+use systole_wire::{KeyRing, WireSession};
 
 /// The validated settings of the heart process.
-pub struct Start {
+pub struct HeartOptions {
     pub configuration: Configuration,
-    pub keys: Keys,
+    pub keys: KeyRing,
     pub paths: Paths,
     pub log: LogTarget,
     /// The directory for recording all inputs and outputs of the core.
     pub record: Option<std::path::PathBuf>,
     /// The files that the configuration was read from.
-    pub accepted: Sources,
+    pub accepted: ConfigSources,
     /// Set if the last valid configuration is used as a fallback: the reason and the fix.
     pub instead: Option<String>,
 }
 
 /// Runs the node until shutdown. Returns 0 after a clean exit, and 1 if it cannot start.
-pub fn run(start: Start) -> ExitCode {
+pub fn run(start: HeartOptions) -> ExitCode {
     match begin(start) {
-        Ok(mut heart) => heart.beat(),
+        Ok(mut heart) => heart.run(),
         Err(why) => {
             eprintln!("systoled: {why:#}");
             ExitCode::from(1)
@@ -51,15 +51,15 @@ pub fn run(start: Start) -> ExitCode {
     }
 }
 
-fn begin(start: Start) -> anyhow::Result<beating::Heart> {
+fn begin(start: HeartOptions) -> anyhow::Result<beating::Heart> {
     let lock = running::lock(&start.paths.run_dir)?;
     let (identity, warning) =
         identity::load(&start.paths.state_dir).context("cannot generate a node UUID from /dev/urandom")?;
-    let life = draw_life();
-    let unkept = accepted::keep(&start.paths.state_dir, &start.accepted).err();
+    let life = new_session_id();
+    let unkept = accepted::save(&start.paths.state_dir, &start.accepted).err();
     let listened = [Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::User1, Signal::User2, Signal::Child];
-    let signals = Signals::open(&listened).context("cannot install signal handlers")?;
-    let begin = Begin {
+    let signals = SignalPipe::open(&listened).context("cannot install signal handlers")?;
+    let begin = StartupMessage {
         configuration: start.configuration.clone(),
         state_dir: start.paths.state_dir,
         run_dir: start.paths.run_dir,
@@ -72,16 +72,16 @@ fn begin(start: Start) -> anyhow::Result<beating::Heart> {
         accepted: unkept.is_none(),
         found: Vec::new(),
     };
-    let mut hands = hands::Hands::new(begin);
+    let mut hands = hands::HandsProcess::new(begin);
     hands.start(systole_sys::wait::monotonic_ns());
-    hands.log(Level::Info, format!("Configuration validated. Starting systole {}", crate::VERSION));
-    hands.log(Level::Info, format!("Heartbeat generation: {}", identity.generation.0));
+    hands.log(LogLevel::Info, format!("Configuration validated. Starting systole {}", crate::VERSION));
+    hands.log(LogLevel::Info, format!("Heartbeat generation: {}", identity.generation.0));
     start.instead.into_iter().for_each(|instead| hands.found(Finding::new(FindingKind::Configuration, instead)));
     for text in warning.into_iter().chain(unkept.map(|error| error.to_string())) {
-        hands.log(Level::Warn, text);
+        hands.log(LogLevel::Warn, text);
     }
-    if let Some(open) = start.configuration.protection.as_ref().and_then(|protection| protection.open()) {
-        hands.log(Level::Warn, format!("Heartbeats can be forged: {open}."));
+    if let Some(open) = start.configuration.protection.as_ref().and_then(|protection| protection.crc_warning()) {
+        hands.log(LogLevel::Warn, format!("Heartbeats can be forged: {open}."));
     }
     if start.configuration.core.nodes.len() > 3 {
         let text = "the cluster has more than three nodes, so there is no failover from an unreachable node; list at \
@@ -94,7 +94,7 @@ fn begin(start: Start) -> anyhow::Result<beating::Heart> {
             RealtimeError::Memory(_) => FindingKind::LockedMemory,
             RealtimeError::Fifo(..) | RealtimeError::Group => FindingKind::Realtime,
             _ => {
-                hands.log(Level::Warn, text);
+                hands.log(LogLevel::Warn, text);
                 continue;
             }
         };
@@ -103,8 +103,8 @@ fn begin(start: Start) -> anyhow::Result<beating::Heart> {
     }
     let core = &start.configuration.core;
     let voters: Vec<_> =
-        core.nodes.iter().cloned().chain(Place::of(&start.configuration).map(|place| place.name)).collect();
-    let session = Session::new(start.keys, &core.me, &voters, life);
+        core.nodes.iter().cloned().chain(WitnessEndpoint::of(&start.configuration).map(|place| place.name)).collect();
+    let session = WireSession::new(start.keys, &core.me, &voters, life);
     beating::Heart::new(start.configuration, session, identity, hands, signals, lock)
 }
 

@@ -1,14 +1,14 @@
 //! Pings the hosts in `ping` and `ping_group` with each heartbeat, from one socket. The core decides when one is dead.
 
-use crate::media::resolve::{Fallback, Resolving};
-use crate::seldom::Once;
+use crate::media::resolve::{HostLookup, ResolverFallback};
+use crate::seldom::ReportOnce;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::PingNode;
 use systole_core::NodeName;
-use systole_sys::icmp::Echo;
-use systole_wire::{FieldError, Frame, Keys, Value, encode_net};
+use systole_sys::icmp::EchoSocket;
+use systole_wire::{FieldError, FieldValue, Frame, KeyRing, encode_net};
 
 /// Only replies to this many recent rounds count. Older ones are too late or replayed.
 const ROUNDS: usize = 8;
@@ -20,49 +20,49 @@ const LOOK_AGAIN_NS: u64 = 60_000_000_000;
 const LOOK_SOON_NS: u64 = 2_000_000_000;
 
 /// The ICMP socket, the ping nodes and the recent requests.
-pub struct Pings {
-    echo: Option<Echo>,
+pub struct Pinger {
+    echo: Option<EchoSocket>,
     /// Ensures that a failure to open the socket is reported once.
-    refused: Once,
-    targets: Vec<Target>,
+    refused: ReportOnce,
+    targets: Vec<PingTarget>,
     /// Number of the next request.
     sequence: u16,
-    rounds: VecDeque<Round>,
+    rounds: VecDeque<PingRound>,
 }
 
-struct Target {
+struct PingTarget {
     node: PingNode,
-    hosts: Vec<Host>,
+    hosts: Vec<PingHost>,
 }
 
-struct Host {
+struct PingHost {
     name: String,
     address: Option<Ipv4Addr>,
-    resolving: Resolving,
-    fallback: Fallback,
+    resolving: HostLookup,
+    fallback: ResolverFallback,
     /// When to resolve the name again.
     look_at_ns: u64,
 }
 
 /// The payloads sent with one heartbeat, one per target.
-struct Round {
+struct PingRound {
     sequence: u16,
     frames: Vec<Vec<u8>>,
 }
 
-impl Pings {
+impl Pinger {
     /// Creates the state. The socket is opened by the first send.
-    pub fn new(nodes: &[PingNode], fallback: &Fallback) -> Pings {
-        let host = |name: &String| Host {
+    pub fn new(nodes: &[PingNode], fallback: &ResolverFallback) -> Pinger {
+        let host = |name: &String| PingHost {
             name: name.clone(),
             address: None,
-            resolving: Resolving::Idle,
+            resolving: HostLookup::Idle,
             fallback: fallback.clone(),
             look_at_ns: 0,
         };
-        let target = |node: &PingNode| Target { node: node.clone(), hosts: node.hosts.iter().map(host).collect() };
+        let target = |node: &PingNode| PingTarget { node: node.clone(), hosts: node.hosts.iter().map(host).collect() };
         let targets = nodes.iter().map(target).collect();
-        Pings { echo: None, refused: Once::default(), targets, sequence: 0, rounds: VecDeque::new() }
+        Pinger { echo: None, refused: ReportOnce::default(), targets, sequence: 0, rounds: VecDeque::new() }
     }
 
     /// Returns the socket to poll, if it is open.
@@ -74,7 +74,7 @@ impl Pings {
     ///
     /// # Errors
     /// Fails the first time that the socket cannot be opened. Later calls retry silently.
-    pub fn send(&mut self, keys: &Keys, sent_at_s: u64, now_ns: u64) -> std::io::Result<()> {
+    pub fn send(&mut self, keys: &KeyRing, sent_at_s: u64, now_ns: u64) -> std::io::Result<()> {
         if self.targets.is_empty() {
             return Ok(());
         }
@@ -93,14 +93,14 @@ impl Pings {
             frames.push(payload);
         }
         self.rounds.truncate(ROUNDS - 1);
-        self.rounds.push_front(Round { sequence, frames });
+        self.rounds.push_front(PingRound { sequence, frames });
         Ok(())
     }
 
     /// Which ping nodes have answered, each once.
     pub fn receive(&mut self, now_ns: u64) -> Vec<NodeName> {
         let mut answered = Vec::new();
-        let Pings { echo, targets, rounds, .. } = self;
+        let Pinger { echo, targets, rounds, .. } = self;
         for _ in 0..BURST {
             let Some(socket) = echo else { break };
             let reply = match socket.receive() {
@@ -128,7 +128,7 @@ impl Pings {
         }
         // As Heartbeat: the low half of the process id.
         let id = (std::process::id() & 0xffff) as u16;
-        match Echo::open(id) {
+        match EchoSocket::open(id) {
             Ok(echo) => {
                 self.echo = Some(echo);
                 self.refused.ends();
@@ -140,7 +140,7 @@ impl Pings {
     }
 }
 
-impl Host {
+impl PingHost {
     /// Returns the last known address, and refreshes it in the background when due.
     fn address(&mut self, now_ns: u64) -> Option<Ipv4Addr> {
         if self.look_at_ns <= now_ns {
@@ -161,15 +161,15 @@ impl Host {
 /// Finds the ping node for a reply. The reply must echo a recent request exactly and come from a host that it was sent
 /// to. That rules out replays and makes parsing and authenticating it unnecessary.
 fn accept<'t>(
-    rounds: &VecDeque<Round>,
-    targets: &'t mut [Target],
+    rounds: &VecDeque<PingRound>,
+    targets: &'t mut [PingTarget],
     from: Ipv4Addr,
     sequence: u16,
     payload: &[u8],
-) -> Option<(&'t NodeName, &'t mut Host)> {
+) -> Option<(&'t NodeName, &'t mut PingHost)> {
     let round = rounds.iter().find(|round| round.sequence == sequence)?;
     let at = round.frames.iter().position(|frame| !frame.is_empty() && frame == payload)?;
-    let Target { node, hosts } = targets.get_mut(at)?;
+    let PingTarget { node, hosts } = targets.get_mut(at)?;
     let host = hosts.iter_mut().find(|host| host.address == Some(from))?;
     Some((&node.name, host))
 }
@@ -182,7 +182,7 @@ fn frame(node: &PingNode, sent_at_s: u64) -> Result<Frame, FieldError> {
     let fields =
         [("t", "NS_st"), ("st", "ping"), ("info", info), ("src", node.name.as_str()), ("ts", sent_at.as_str())];
     for (name, value) in fields {
-        frame.push(name, Value::Text(value.as_bytes()))?;
+        frame.push(name, FieldValue::Text(value.as_bytes()))?;
     }
     Ok(frame)
 }

@@ -1,10 +1,10 @@
 //! Records the core's inputs and outputs, and decides when a new file begins. If enabled, it costs one copy and one
 //! JSON line per input. See hands/record.rs for the files.
 
-use super::hands::Hands;
+use super::hands::HandsProcess;
 use crate::protocol::{Finding, FindingKind};
-use systole_core::record::{Entry, FORMAT, Head, Origin, Turn};
-use systole_core::{Cluster, Identity, Input, Moment, Output, Settings};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::{Cluster, ClusterSettings, Input, Moment, NodeIdentity, Output};
 use systole_sys::wait;
 
 /// The size limit of one file. The next file begins with a snapshot of the core.
@@ -16,7 +16,7 @@ const UNREAD_MAX: usize = 1 << 20;
 pub struct Recorder {
     on: bool,
     /// The origin for the first header, until that is sent.
-    start: Option<Origin>,
+    start: Option<RecordingOrigin>,
     /// True if the next entry must begin a new file.
     afresh: bool,
     lost: u64,
@@ -27,13 +27,19 @@ pub struct Recorder {
 
 impl Recorder {
     /// Creates a recorder, which does nothing unless `on`.
-    pub fn new(on: bool, settings: &Settings, identity: &Identity, at: Moment) -> Recorder {
-        let origin = || Origin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
+    pub fn new(on: bool, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) -> Recorder {
+        let origin = || RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
         Recorder { on, start: on.then(origin), afresh: true, lost: 0, bytes: 0, hands_life: 0 }
     }
 
     /// Begins an entry, before the core handles the input. Returns `None` if the input is not recorded.
-    pub fn begin(&mut self, core: &Cluster, hands: &mut Hands, at: Moment, input: &Input) -> Option<Turn> {
+    pub fn begin(
+        &mut self,
+        core: &Cluster,
+        hands: &mut HandsProcess,
+        at: Moment,
+        input: &Input,
+    ) -> Option<RecordedTurn> {
         if !self.on {
             return None;
         }
@@ -47,12 +53,12 @@ impl Recorder {
         if self.afresh || self.bytes > SEGMENT_MAX || self.hands_life != hands.life() {
             self.head(core, hands);
         }
-        self.on.then(|| Turn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
+        self.on.then(|| RecordedTurn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
     }
 
     /// Sends the entry, after the core's last output.
-    pub fn end(&mut self, hands: &mut Hands, turn: Turn) {
-        self.say(hands, &Entry::Turn(turn));
+    pub fn end(&mut self, hands: &mut HandsProcess, turn: RecordedTurn) {
+        self.send(hands, &RecordingEntry::Turn(turn));
     }
 
     /// Starts a new file after the hands process has dropped `lost` lines.
@@ -61,23 +67,31 @@ impl Recorder {
         self.lost += lost;
     }
 
-    fn head(&mut self, core: &Cluster, hands: &mut Hands) {
+    fn head(&mut self, core: &Cluster, hands: &mut HandsProcess) {
         if self.lost > 0 && self.hands_life == hands.life() {
             let why = format!("at least {} inputs were lost here; the recording continues in the next file", self.lost);
-            self.say(hands, &Entry::End { why });
+            self.send(hands, &RecordingEntry::End { why });
         }
         let again = self.hands_life != 0 && self.hands_life != hands.life();
         let middle = || {
             // The count is a lower bound, because a previous hands process may have died with unwritten entries.
-            Origin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
+            RecordingOrigin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
         };
         let origin = self.start.take().unwrap_or_else(middle);
         let program = crate::VERSION.to_owned();
         (self.afresh, self.lost, self.bytes, self.hands_life) = (false, 0, 0, hands.life());
-        self.say(hands, &Entry::Head(Box::new(Head { format: FORMAT, program, at_ms: wait::wall_ms(), origin })));
+        self.send(
+            hands,
+            &RecordingEntry::Head(Box::new(RecordingHeader {
+                format: FORMAT,
+                program,
+                at_ms: wait::wall_ms(),
+                origin,
+            })),
+        );
     }
 
-    fn say(&mut self, hands: &mut Hands, entry: &Entry) {
+    fn send(&mut self, hands: &mut HandsProcess, entry: &RecordingEntry) {
         match hands.record(entry) {
             Ok(bytes) => self.bytes += bytes,
             Err(why) => {
@@ -91,7 +105,7 @@ impl Recorder {
 }
 
 /// Adds an output to the entry, if one is being recorded.
-pub fn keep(turn: &mut Option<Turn>, output: &Output) {
+pub fn keep(turn: &mut Option<RecordedTurn>, output: &Output) {
     if let Some(turn) = turn {
         turn.outputs.push(output.clone());
     }

@@ -1,27 +1,27 @@
 //! Feeds the `watchdog` device from the event loop, so that the host reboots if the loop hangs. A separate thread does
 //! the writing, because drivers can block (IPMI for tenths of a second).
 
-use super::hands::Hands;
-use crate::bridge::Level;
+use super::hands::HandsProcess;
+use crate::bridge::LogLevel;
 use crate::protocol::{Finding, FindingKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
-use systole_config::{Configuration, Realtime};
+use systole_config::{Configuration, RealtimeConfig};
 use systole_sys::realtime;
 use systole_sys::wait::monotonic_ns;
-use systole_sys::watchdog::{Flaw, Watchdog as Device, look};
+use systole_sys::watchdog::{WatchdogDevice as Device, WatchdogProblem, inspect};
 
 /// The shortest timeout, whatever `deadtime` is. systemd kills a hung daemon after 5 s and restarts it a second later;
 /// the host should reboot only if that fails.
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 /// How long shutdown waits for a hung driver.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The handle to the thread that feeds the watchdog.
 #[derive(Debug)]
-pub struct Watchdog {
+pub struct WatchdogFeeder {
     /// Each message asks the thread to feed the device once.
     turns: SyncSender<()>,
     /// Set on a clean shutdown, before `turns` is closed.
@@ -32,14 +32,14 @@ pub struct Watchdog {
     due_ns: u64,
 }
 
-impl Watchdog {
+impl WatchdogFeeder {
     /// Opens the configured device, if any, and reports the result. The node keeps running if that fails.
-    pub fn open(configuration: &Configuration, hands: &mut Hands) -> Option<Watchdog> {
+    pub fn open(configuration: &Configuration, hands: &mut HandsProcess) -> Option<WatchdogFeeder> {
         let path = configuration.watchdog.as_ref()?;
         let shown = path.display();
-        let mut warn = |flaw: &Flaw| {
-            let text = format!("The watchdog {shown} {flaw} ({}).", flaw.cure());
-            let remark = matches!(flaw, Flaw::NoMagicClose | Flaw::Pipe);
+        let mut warn = |flaw: &WatchdogProblem| {
+            let text = format!("The watchdog {shown} {flaw} ({}).", flaw.advice());
+            let remark = matches!(flaw, WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe);
             hands.found(Finding { remark, ..Finding::new(FindingKind::Watchdog, text) });
         };
         let device = match Device::open(path, timeout(configuration.core.timing.deadtime())) {
@@ -50,19 +50,21 @@ impl Watchdog {
             }
         };
         let seconds = device.timeout().as_secs();
-        match look(path) {
-            Some(flaw @ (Flaw::NoWayOut | Flaw::NoMagicClose | Flaw::Pipe)) => warn(&flaw),
+        match inspect(path) {
+            Some(flaw @ (WatchdogProblem::NoWayOut | WatchdogProblem::NoMagicClose | WatchdogProblem::Pipe)) => {
+                warn(&flaw)
+            }
             _ => {
                 let text = format!("The watchdog {shown} reboots this node if the daemon hangs for {seconds} s.");
-                hands.log(Level::Info, text);
+                hands.log(LogLevel::Info, text);
             }
         }
-        let started = Watchdog::start(device, configuration.realtime, monotonic_ns());
+        let started = WatchdogFeeder::start(device, configuration.realtime, monotonic_ns());
         let unused = |error| Finding::new(FindingKind::Watchdog, format!("The watchdog {shown} is not used: {error}."));
         started.map_err(|error| hands.found(unused(error))).ok()
     }
 
-    fn start(device: Device, punctual: Realtime, now_ns: u64) -> std::io::Result<Watchdog> {
+    fn start(device: Device, punctual: RealtimeConfig, now_ns: u64) -> std::io::Result<WatchdogFeeder> {
         let every_ns = u64::try_from(device.timeout().as_nanos() / 4).unwrap_or(u64::MAX);
         // With a capacity of one, a slow driver is fed less often and the loop never blocks.
         let (turns, turned) = sync_channel(1);
@@ -77,7 +79,7 @@ impl Watchdog {
             }
             feed(device, &turned, &well);
         })?;
-        Ok(Watchdog { turns, ends_well, thread, every_ns, due_ns: now_ns })
+        Ok(WatchdogFeeder { turns, ends_well, thread, every_ns, due_ns: now_ns })
     }
 
     /// Feeds the watchdog if that is due. Called in every iteration of the loop.
@@ -98,7 +100,7 @@ impl Watchdog {
     pub fn close(self) {
         self.ends_well.store(true, Ordering::Release);
         drop(self.turns);
-        let _ = self.thread.recv_timeout(PATIENCE);
+        let _ = self.thread.recv_timeout(CLOSE_TIMEOUT);
     }
 }
 

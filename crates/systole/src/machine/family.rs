@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The fields of /proc/PID/stat that identify a process and its relatives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Kin {
+pub struct ProcessStat {
     pub pid: i32,
     pub parent: i32,
     pub group: i32,
@@ -14,29 +14,29 @@ pub struct Kin {
     pub started: u64,
 }
 
-impl Kin {
+impl ProcessStat {
     /// Reads a process. Returns `None` if it does not exist or is a zombie.
-    pub fn of(pid: i32) -> Option<Kin> {
+    pub fn of(pid: i32) -> Option<ProcessStat> {
         let text = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         parse(&text)
     }
 
     /// Lists all running processes that are visible to this one.
-    pub fn all() -> Vec<Kin> {
+    pub fn all() -> Vec<ProcessStat> {
         let Ok(entries) = std::fs::read_dir("/proc") else { return Vec::new() };
         let pid = |entry: std::fs::DirEntry| entry.file_name().to_str()?.parse().ok();
-        entries.flatten().filter_map(pid).filter_map(Kin::of).collect()
+        entries.flatten().filter_map(pid).filter_map(ProcessStat::of).collect()
     }
 }
 
-/// The present time on the clock of [`Kin::started`], which has 100 ticks a second.
+/// The present time on the clock of [`ProcessStat::started`], which has 100 ticks a second.
 pub fn ticks_now() -> u64 {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     std::time::Duration::try_from(now).map_or(0, |now| crate::time::ms(now) / 10)
 }
 
 /// Parses /proc/PID/stat. The command name may contain any character, so fields are counted from the last parenthesis.
-fn parse(text: &str) -> Option<Kin> {
+fn parse(text: &str) -> Option<ProcessStat> {
     let pid = text.split(' ').next()?.parse().ok()?;
     let mut fields = text.get(text.rfind(')')? + 1..)?.split_ascii_whitespace();
     if matches!(fields.next()?, "Z" | "X") {
@@ -45,12 +45,12 @@ fn parse(text: &str) -> Option<Kin> {
     let parent = fields.next()?.parse().ok()?;
     let group = fields.next()?.parse().ok()?;
     let started = fields.nth(16)?.parse().ok()?;
-    Some(Kin { pid, parent, group, started })
+    Some(ProcessStat { pid, parent, group, started })
 }
 
 /// Signals a whole process group and all descendants of its leader, also those that left the group.
 pub fn signal(leader: Pid, signal: Signal) {
-    let family = descendants(leader.as_raw_pid(), &Kin::all());
+    let family = descendants(leader.as_raw_pid(), &ProcessStat::all());
     // Signal the group first: a shell whose child died first would continue with its next command.
     let _ = rustix::process::kill_process_group(leader, signal);
     for pid in family.into_iter().filter_map(Pid::from_raw) {
@@ -58,10 +58,10 @@ pub fn signal(leader: Pid, signal: Signal) {
     }
 }
 
-fn descendants(leader: i32, all: &[Kin]) -> BTreeSet<i32> {
+fn descendants(leader: i32, all: &[ProcessStat]) -> BTreeSet<i32> {
     let mut found = BTreeSet::from([leader]);
     loop {
-        let new = |kin: &&Kin| found.contains(&kin.parent) && !found.contains(&kin.pid);
+        let new = |kin: &&ProcessStat| found.contains(&kin.parent) && !found.contains(&kin.pid);
         let more: Vec<i32> = all.iter().filter(new).map(|kin| kin.pid).collect();
         if more.is_empty() {
             found.remove(&leader);
@@ -73,57 +73,59 @@ fn descendants(leader: i32, all: &[Kin]) -> BTreeSet<i32> {
 
 /// The surviving members of a process group whose leader has exited.
 #[derive(Debug, Clone)]
-pub struct Leftover {
+pub struct LeftoverGroup {
     group: Pid,
-    members: Vec<Kin>,
+    members: Vec<ProcessStat>,
 }
 
-impl Leftover {
+impl LeftoverGroup {
     /// Records the group's current members. Returns `None` if it has none.
-    pub fn find(group: Pid) -> Option<Leftover> {
+    pub fn find(group: Pid) -> Option<LeftoverGroup> {
         // Do the cheap test first, because most agents leave nothing running.
         rustix::process::test_kill_process_group(group).ok()?;
-        let in_group = |kin: &Kin| kin.group == group.as_raw_pid();
-        let members: Vec<Kin> = Kin::all().into_iter().filter(in_group).collect();
-        (!members.is_empty()).then_some(Leftover { group, members })
+        let in_group = |kin: &ProcessStat| kin.group == group.as_raw_pid();
+        let members: Vec<ProcessStat> = ProcessStat::all().into_iter().filter(in_group).collect();
+        (!members.is_empty()).then_some(LeftoverGroup { group, members })
     }
 
     /// Returns whether a recorded member is still in the group. If so, the group ID cannot have been reused.
-    pub fn lives(&self) -> bool {
-        let same =
-            |seen: &Kin| Kin::of(seen.pid).is_some_and(|now| now.started == seen.started && now.group == seen.group);
+    pub fn is_alive(&self) -> bool {
+        let same = |seen: &ProcessStat| {
+            ProcessStat::of(seen.pid).is_some_and(|now| now.started == seen.started && now.group == seen.group)
+        };
         self.members.iter().any(same)
     }
 
     /// Signals the group, unless it is gone.
     pub fn signal(&self, signal: Signal) {
-        if self.lives() {
+        if self.is_alive() {
             let _ = rustix::process::kill_process_group(self.group, signal);
         }
     }
 }
 
 /// Returns the PID and start time of every running process.
-pub fn everybody() -> BTreeSet<(i32, u64)> {
-    Kin::all().into_iter().map(|kin| (kin.pid, kin.started)).collect()
+pub fn process_snapshot() -> BTreeSet<(i32, u64)> {
+    ProcessStat::all().into_iter().map(|kin| (kin.pid, kin.started)).collect()
 }
 
 /// The processes that a start script may have left running. A daemon detaches from its script, so this includes every
 /// new process that was reparented to init, unless it belongs to another systemd unit.
 #[derive(Debug, Default)]
-pub struct Orphans {
-    living: Vec<Kin>,
+pub struct OrphanProcesses {
+    living: Vec<ProcessStat>,
     /// At least one such process was found initially.
     pub any: bool,
 }
 
-impl Orphans {
+impl OrphanProcesses {
     /// Finds the orphans that are not in `before`, the snapshot from before the start. `may_be` decides whether a
     /// systemd unit could belong to the script.
-    pub fn since(before: &BTreeSet<(i32, u64)>, may_be: impl Fn(&str) -> bool) -> Orphans {
-        let is_new = |kin: &Kin| !before.contains(&(kin.pid, kin.started));
-        let new: BTreeMap<i32, Kin> = Kin::all().into_iter().filter(is_new).map(|kin| (kin.pid, kin)).collect();
-        let is_orphan = |kin: &&Kin| {
+    pub fn since(before: &BTreeSet<(i32, u64)>, may_be: impl Fn(&str) -> bool) -> OrphanProcesses {
+        let is_new = |kin: &ProcessStat| !before.contains(&(kin.pid, kin.started));
+        let new: BTreeMap<i32, ProcessStat> =
+            ProcessStat::all().into_iter().filter(is_new).map(|kin| (kin.pid, kin)).collect();
+        let is_orphan = |kin: &&ProcessStat| {
             let mut first = kin.parent;
             while let Some(parent) = new.get(&first) {
                 first = parent.parent;
@@ -131,20 +133,21 @@ impl Orphans {
             first <= 1
         };
         let own = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let counts = |kin: &&Kin| {
+        let counts = |kin: &&ProcessStat| {
             let group = std::fs::read_to_string(format!("/proc/{}/cgroup", kin.pid)).unwrap_or_default();
             let unit = group.lines().filter_map(|line| line.rsplit('/').next()).find(|name| name.ends_with(".service"));
             group == own || unit.is_none_or(&may_be)
         };
-        let living: Vec<Kin> = new.values().filter(is_orphan).filter(counts).copied().collect();
-        Orphans { any: !living.is_empty(), living }
+        let living: Vec<ProcessStat> = new.values().filter(is_orphan).filter(counts).copied().collect();
+        OrphanProcesses { any: !living.is_empty(), living }
     }
 
     /// Updates the list, and returns whether any orphan or one of its children is still running.
     pub fn live(&mut self) -> bool {
         let known: BTreeSet<i32> = self.living.iter().map(|kin| kin.pid).collect();
-        let same = |kin: &Kin| self.living.iter().any(|seen| (seen.pid, seen.started) == (kin.pid, kin.started));
-        let all = Kin::all().into_iter();
+        let same =
+            |kin: &ProcessStat| self.living.iter().any(|seen| (seen.pid, seen.started) == (kin.pid, kin.started));
+        let all = ProcessStat::all().into_iter();
         self.living =
             all.filter(|kin| same(kin) || known.contains(&kin.parent) || known.contains(&kin.group)).collect();
         !self.living.is_empty()
@@ -166,7 +169,7 @@ mod tests {
 
     #[test]
     fn descendants_are_followed_over_generations() {
-        let kin = |pid, parent| Kin { pid, parent, group: pid, started: 1 };
+        let kin = |pid, parent| ProcessStat { pid, parent, group: pid, started: 1 };
         let all = [kin(5, 4), kin(3, 2), kin(4, 3), kin(9, 1)];
         assert_eq!(descendants(2, &all), BTreeSet::from([3, 4, 5]));
     }

@@ -1,6 +1,6 @@
 //! Finds listening TCP sockets and their processes, in the caller's network namespace.
 
-use super::family::Kin;
+use super::family::ProcessStat;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use std::fs::{read_dir, read_link};
@@ -39,7 +39,7 @@ pub fn listeners() -> impl Iterator<Item = (SocketAddr, String)> {
 }
 
 /// Returns the address of a socket that listens on `port`.
-pub fn place(port: u16) -> Option<SocketAddr> {
+pub fn address_on_port(port: u16) -> Option<SocketAddr> {
     listeners().map(|(at, _)| at).find(|at| at.port() == port)
 }
 
@@ -65,20 +65,20 @@ pub fn open_files(pid: i32) -> impl Iterator<Item = String> {
 
 /// Sums the context switches of the processes that listen on `at`. The sum grows when a live server handles a request.
 /// Returns `None` if there is no such process, or if one is runnable and may just be waiting for a CPU.
-pub fn turns(at: SocketAddr) -> Option<u64> {
+pub fn context_switches(at: SocketAddr) -> Option<u64> {
     let sockets = sockets(at);
-    let listen = Kin::all().into_iter().filter(|kin| has(kin.pid, &sockets));
-    let threads = |kin: Kin| read_dir(format!("/proc/{}/task", kin.pid)).into_iter().flatten().flatten();
+    let listen = ProcessStat::all().into_iter().filter(|kin| has(kin.pid, &sockets));
+    let threads = |kin: ProcessStat| read_dir(format!("/proc/{}/task", kin.pid)).into_iter().flatten().flatten();
     let all: Option<Vec<u64>> = listen
         .flat_map(threads)
         .filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok())
-        .map(|status| turns_of(&status))
+        .map(|status| thread_context_switches(&status))
         .collect();
     all.filter(|turns| !turns.is_empty()).map(|turns| turns.iter().sum())
 }
 
 /// Reads a thread's context switches from its `status` file. Returns `None` while it is runnable.
-fn turns_of(status: &str) -> Option<u64> {
+fn thread_context_switches(status: &str) -> Option<u64> {
     let value = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     let count = |name| value(name).and_then(|count| count.parse::<u64>().ok());
     let waits = value("State:")?.starts_with('R');

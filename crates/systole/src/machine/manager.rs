@@ -1,6 +1,6 @@
 //! Detects the service manager that runs the daemon and restarts it when it exits.
 
-use super::family::Kin;
+use super::family::ProcessStat;
 use super::surroundings::UNIT_DIRECTORIES;
 use std::fs;
 use std::path::Path;
@@ -9,36 +9,36 @@ const UNIT: &str = "systoled.service";
 
 /// A supported service manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Manager {
+pub enum ServiceManager {
     Systemd,
     OpenRc,
 }
 
-impl Manager {
+impl ServiceManager {
     /// Returns the running service manager, if Systole's unit or init script is installed for it.
-    pub fn installed() -> Option<Manager> {
+    pub fn installed() -> Option<ServiceManager> {
         let exists = |path| Path::new(path).exists();
         if exists("/run/systemd/system") && UNIT_DIRECTORIES.iter().any(|dir| Path::new(dir).join(UNIT).exists()) {
-            return Some(Manager::Systemd);
+            return Some(ServiceManager::Systemd);
         }
-        (exists("/run/openrc/softlevel") && exists("/etc/init.d/systoled")).then_some(Manager::OpenRc)
+        (exists("/run/openrc/softlevel") && exists("/etc/init.d/systoled")).then_some(ServiceManager::OpenRc)
     }
 
     /// Returns the service manager that started the daemon `pid`. Only that manager can stop it without a restart.
-    pub fn of(pid: u32) -> Option<Manager> {
+    pub fn of(pid: u32) -> Option<ServiceManager> {
         let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         if groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT)) {
-            return Some(Manager::Systemd);
+            return Some(ServiceManager::Systemd);
         }
         let supervisor = fs::read_to_string("/run/supervise-systoled.pid").ok()?;
-        (supervisor.trim().parse() == Ok(Kin::of(pid.cast_signed())?.parent)).then_some(Manager::OpenRc)
+        (supervisor.trim().parse() == Ok(ProcessStat::of(pid.cast_signed())?.parent)).then_some(ServiceManager::OpenRc)
     }
 
     /// Returns the command line for `start`, `stop` or `status` of the daemon.
     pub fn command(self, verb: &str) -> [&str; 3] {
         match self {
-            Manager::Systemd => ["systemctl", verb, "systoled"],
-            Manager::OpenRc => ["rc-service", "systoled", verb],
+            ServiceManager::Systemd => ["systemctl", verb, "systoled"],
+            ServiceManager::OpenRc => ["rc-service", "systoled", verb],
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Finds the running daemon by the lock that its heart process holds. Unlike a PID file, the lock cannot be stale, and
 //! unlike the control socket, it works while the daemon is unresponsive.
 
-use super::family::Kin;
+use super::family::ProcessStat;
 use super::surroundings;
 use crate::paths::Paths;
 use crate::state::accepted;
@@ -97,7 +97,7 @@ pub fn changed_files(paths: &Paths, pid: u32) -> Vec<&'static str> {
 
 /// Returns whether the daemon is using the current ha.cf and haresources. Compares contents, because a copied file may
 /// keep an old timestamp. Returns `None` if the daemon saved no copy (older versions), or this user cannot read it.
-pub fn goes_by_these(paths: &Paths) -> Option<bool> {
+pub fn uses_current_configuration(paths: &Paths) -> Option<bool> {
     let read = |directory: PathBuf, name| fs::read(directory.join(name)).ok();
     let accepted = accepted::directory(&paths.state_dir);
     let same = |name| read(paths.config(), name) == read(accepted.clone(), name);
@@ -106,7 +106,7 @@ pub fn goes_by_these(paths: &Paths) -> Option<bool> {
 
 /// Returns the wall-clock start time of a process, accurate to 10 ms.
 fn began(pid: u32) -> Option<SystemTime> {
-    let ticks = Kin::of(i32::try_from(pid).ok()?)?.started;
+    let ticks = ProcessStat::of(i32::try_from(pid).ok()?)?.started;
     let since_boot = Duration::from_millis(ticks.saturating_mul(1000) / TICKS);
     let uptime = fs::read_to_string("/proc/uptime").ok()?;
     let uptime = Duration::try_from_secs_f64(uptime.split(' ').next()?.parse().ok()?).ok()?;
@@ -114,7 +114,7 @@ fn began(pid: u32) -> Option<SystemTime> {
 }
 
 /// Returns whether the process is stopped by a signal or a debugger.
-pub fn stands_still(pid: u32) -> bool {
+pub fn is_stopped(pid: u32) -> bool {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     stat.rsplit_once(')').is_some_and(|(_, rest)| rest.trim_start().starts_with(['T', 't']))
 }
@@ -175,21 +175,21 @@ mod tests {
     }
 
     #[test]
-    fn files_of_any_age_that_say_something_else_are_not_those_of_the_daemon() {
+    fn changed_content_is_detected_regardless_of_file_age() {
         let room = tempfile::tempdir().unwrap();
         let paths = Paths {
             config_dir: Some(room.path().into()),
             state_dir: room.path().into(),
             run_dir: "/nonexistent".into(),
         };
-        assert_eq!(goes_by_these(&paths), None, "an earlier version says nothing of it");
+        assert_eq!(uses_current_configuration(&paths), None, "an earlier version says nothing of it");
         fs::create_dir(accepted::directory(room.path())).unwrap();
         for (name, accepted) in [("ha.cf", true), ("haresources", true), ("ha.cf", false)] {
             let directory = if accepted { accepted::directory(room.path()) } else { room.path().into() };
             fs::write(directory.join(name), name).unwrap();
-            assert_eq!(goes_by_these(&paths), Some(false));
+            assert_eq!(uses_current_configuration(&paths), Some(false));
         }
         fs::write(room.path().join("haresources"), "haresources").unwrap();
-        assert_eq!(goes_by_these(&paths), Some(true));
+        assert_eq!(uses_current_configuration(&paths), Some(true));
     }
 }

@@ -9,15 +9,15 @@ const SHELLS: [&str; 4] = ["sh", "bash", "dash", "ksh"];
 
 /// Returns true only if the script certainly lacks a `status` action: it is a shell script that never mentions `status`
 /// and never passes its arguments on. Calling it with `status` would run its default branch.
-pub fn cannot_answer(path: &Path) -> bool {
+pub fn lacks_status_action(path: &Path) -> bool {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(LONGEST + 1).read_to_string(&mut text));
-    read.is_ok_and(|length| length as u64 <= LONGEST) && is_deaf(&text)
+    read.is_ok_and(|length| length as u64 <= LONGEST) && text_lacks_status(&text)
 }
 
 /// Returns whether the header declares a replica script. Probing with a replica verb instead might start an ordinary
 /// script's service.
-pub fn is_copy(path: &Path) -> bool {
+pub fn is_replica_script(path: &Path) -> bool {
     declares(path, b"# systole: copy")
 }
 
@@ -34,11 +34,11 @@ fn declares(path: &Path, marker: &[u8]) -> bool {
 }
 
 /// Returns whether the script calls `systemctl`, and so may delegate to a unit of any name.
-pub fn speaks_to_systemd(path: &Path) -> bool {
+pub fn calls_systemctl(path: &Path) -> bool {
     std::fs::read(path).is_ok_and(|text| text.windows(9).any(|word| word == b"systemctl"))
 }
 
-fn is_deaf(text: &str) -> bool {
+fn text_lacks_status(text: &str) -> bool {
     let Some(program) = text.lines().next().and_then(|line| line.strip_prefix("#!")) else { return false };
     let shell =
         program.split_whitespace().rfind(|word| !word.starts_with('-')).and_then(|path| path.rsplit('/').next());
@@ -46,11 +46,11 @@ fn is_deaf(text: &str) -> bool {
         return false;
     }
     let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    !lines.any(may_know)
+    !lines.any(may_handle_status)
 }
 
 /// Does this line handle `status`, or pass it to something that may?
-fn may_know(line: &str) -> bool {
+fn may_handle_status(line: &str) -> bool {
     let lower = line.to_ascii_lowercase();
     let says = ["status", "monitor"].iter().any(|word| lower.contains(word));
     let reads_another = line.starts_with(". ") || line.starts_with("source ");
@@ -65,13 +65,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_script_that_surely_cannot_answer_is_deaf() {
+    fn missing_status_action_is_reported_only_when_certain() {
         for deaf in [
             "#!/bin/sh\n# no status here\npkill -9 filed\nexit 0\n",
             "#! /bin/bash -e\ncase \"$1\" in\nstart) ip addr add 10.0.0.9/24 dev eth0;;\nstop) true;;\nesac\nexit 0\n",
             "#!/usr/bin/env bash\nif [ \"$1\" = start ]; then touch /run/x; fi\n",
         ] {
-            assert!(is_deaf(deaf), "{deaf}");
+            assert!(text_lacks_status(deaf), "{deaf}");
         }
         for able in [
             "#!/bin/sh\ncase $1 in status) echo running;; esac\n",
@@ -83,7 +83,7 @@ mod tests {
             "\u{7f}ELF",
             "",
         ] {
-            assert!(!is_deaf(able), "{able}");
+            assert!(!text_lacks_status(able), "{able}");
         }
     }
 }

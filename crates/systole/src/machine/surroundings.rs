@@ -18,50 +18,50 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use systole_config::profile::LongestSilence;
-use systole_config::{DirectoryFact, FILE_MAX, SourceFile, Sources, Surroundings, Unreadable, Why};
-use systole_sys::watchdog::{self, Flaw};
+use systole_config::{ConfigSources, DirectoryFact, FILE_MAX, FileReadError, HostFacts, SourceFile, UnreadableFile};
+use systole_sys::watchdog::{self, WatchdogProblem};
 
 /// The port of a local mail server.
 const SMTP: u16 = 25;
 
 /// Reads the files and the host facts. Facts that cannot be determined are left empty, which means "unknown".
-pub fn gather(paths: &Paths) -> (Sources, Surroundings) {
+pub fn gather(paths: &Paths) -> (ConfigSources, HostFacts) {
     let sources = sources(paths);
-    let around = around(paths, &sources);
+    let around = gather_facts(paths, &sources);
     (sources, around)
 }
 
 /// Reads the three configuration files.
-pub fn sources(paths: &Paths) -> Sources {
+pub fn sources(paths: &Paths) -> ConfigSources {
     sources_in(&paths.config())
 }
 
 /// Reads the three configuration files from `directory`.
-pub fn sources_in(directory: &Path) -> Sources {
+pub fn sources_in(directory: &Path) -> ConfigSources {
     let source = |name| source(&directory.join(name));
-    Sources { ha_cf: source("ha.cf"), haresources: source("haresources"), authkeys: source("authkeys") }
+    ConfigSources { ha_cf: source("ha.cf"), haresources: source("haresources"), authkeys: source("authkeys") }
 }
 
 /// Returns host facts that contain only the host name and nodeinfo.
-pub fn named_in(directory: &Path) -> Surroundings {
+pub fn named_in(directory: &Path) -> HostFacts {
     let uname = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    Surroundings { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..Surroundings::default() }
+    HostFacts { uname, nodeinfo: first_line(&directory.join("nodeinfo")), ..HostFacts::default() }
 }
 
 /// Gathers the host facts that are relevant to this configuration.
-pub fn around(paths: &Paths, sources: &Sources) -> Surroundings {
+pub fn gather_facts(paths: &Paths, sources: &ConfigSources) -> HostFacts {
     let directory = paths.config();
     let plain = sources.plain();
     let haresources = plain.haresources.as_ref().map_or(String::new(), |file| named(&file.text));
     let catalogue = services::catalogue(&directory, &haresources);
-    let Surroundings { uname, nodeinfo, .. } = named_in(&directory);
-    Surroundings {
-        unresolved: names::needs_server(&uname, Path::new("/etc")),
+    let HostFacts { uname, nodeinfo, .. } = named_in(&directory);
+    HostFacts {
+        unresolved: names::needs_dns(&uname, Path::new("/etc")),
         local_names: Some(names::in_hosts_file(Path::new("/etc"))),
         uname,
         my_uid: rustix::process::geteuid().as_raw(),
         nodeinfo,
-        interfaces: interfaces::found().unwrap_or_default(),
+        interfaces: interfaces::list().unwrap_or_default(),
         ttys: ttys(&plain),
         enabled_units: services::enabled(&catalogue),
         catalogue,
@@ -108,16 +108,16 @@ fn silences(paths: &Paths) -> BTreeMap<String, LongestSilence> {
     week.into_iter().map(|(node, worst_ms)| (node.to_string(), longest(worst_ms))).collect()
 }
 
-fn source(path: &Path) -> Result<SourceFile, Unreadable> {
+fn source(path: &Path) -> Result<SourceFile, UnreadableFile> {
     read(path).map_err(|error| {
         let why = match error.kind() {
-            ErrorKind::NotFound => Why::Absent,
-            ErrorKind::PermissionDenied => Why::Denied,
-            ErrorKind::IsADirectory => Why::Directory,
-            ErrorKind::FileTooLarge => Why::TooLong,
-            _ => Why::Other(error.to_string()),
+            ErrorKind::NotFound => FileReadError::Absent,
+            ErrorKind::PermissionDenied => FileReadError::Denied,
+            ErrorKind::IsADirectory => FileReadError::Directory,
+            ErrorKind::FileTooLarge => FileReadError::TooLong,
+            _ => FileReadError::Other(error.to_string()),
         };
-        Unreadable { path: path.to_owned(), why }
+        UnreadableFile { path: path.to_owned(), why }
     })
 }
 
@@ -152,7 +152,7 @@ pub fn first_line(path: &Path) -> Option<String> {
 }
 
 /// The serial ports of /dev, and every character device that ha.cf names by another path.
-fn ttys(sources: &Sources) -> Vec<PathBuf> {
+fn ttys(sources: &ConfigSources) -> Vec<PathBuf> {
     let is_device = |path: &PathBuf| fs::metadata(path).is_ok_and(|m| m.file_type().is_char_device());
     let serial = |name: &str| ["ttyS", "ttyUSB", "ttyACM", "ttyAMA"].iter().any(|start| name.starts_with(start));
     let mut found: Vec<PathBuf> = entries(Path::new("/dev"))
@@ -170,16 +170,16 @@ fn ttys(sources: &Sources) -> Vec<PathBuf> {
 }
 
 /// Returns the problems of the configured watchdog devices, without opening them.
-fn watchdogs(sources: &Sources) -> BTreeMap<PathBuf, (String, String)> {
+fn watchdogs(sources: &ConfigSources) -> BTreeMap<PathBuf, (String, String)> {
     let Ok(file) = &sources.ha_cf else { return BTreeMap::new() };
     let text = String::from_utf8_lossy(&file.text);
     let named = text.lines().filter_map(|line| line.trim_start().strip_prefix("watchdog"));
     let paths = named.flat_map(str::split_whitespace).filter(|word| word.starts_with('/')).map(PathBuf::from);
     // A missing device is fine if the daemon can load its driver.
-    let comes = |flaw: &Flaw| *flaw == Flaw::Missing && watchdog::can_be_loaded();
+    let comes = |flaw: &WatchdogProblem| *flaw == WatchdogProblem::Missing && watchdog::can_be_loaded();
     let flaw = |path: PathBuf| {
-        let flaw = watchdog::look(&path).filter(|flaw| !comes(flaw))?;
-        Some((path, (flaw.to_string(), flaw.cure().to_owned())))
+        let flaw = watchdog::inspect(&path).filter(|flaw| !comes(flaw))?;
+        Some((path, (flaw.to_string(), flaw.advice().to_owned())))
     };
     paths.filter_map(flaw).collect()
 }

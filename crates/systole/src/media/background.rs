@@ -12,26 +12,26 @@ const STACK: usize = 256 * 1024;
 
 /// An eventfd that becomes readable when background work finishes.
 #[derive(Debug, Clone)]
-pub struct Bell(Arc<OwnedFd>);
+pub struct WakeEvent(Arc<OwnedFd>);
 
-impl Bell {
+impl WakeEvent {
     /// Creates a non-blocking eventfd.
-    pub fn new() -> io::Result<Bell> {
-        Ok(Bell(Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)))
+    pub fn new() -> io::Result<WakeEvent> {
+        Ok(WakeEvent(Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?)))
     }
 
-    fn ring(&self) {
+    fn notify(&self) {
         // The write fails only if the eventfd is already readable.
         let _ = rustix::io::write(&*self.0, &1_u64.to_ne_bytes());
     }
 
     /// Resets the eventfd. Call this before collecting results.
-    pub fn quiet(&self) {
+    pub fn reset(&self) {
         let _ = rustix::io::read(&*self.0, &mut [0; 8]);
     }
 }
 
-impl AsFd for Bell {
+impl AsFd for WakeEvent {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
@@ -39,23 +39,25 @@ impl AsFd for Bell {
 
 /// A running piece of work. Dropping it discards the result.
 #[derive(Debug)]
-pub struct Background<T, E = super::LinkError>(Receiver<Result<T, E>>);
+pub struct BackgroundWork<T, E = super::LinkError>(Receiver<Result<T, E>>);
 
-impl<T: Send + 'static, E: From<io::Error> + Send + 'static> Background<T, E> {
+impl<T: Send + 'static, E: From<io::Error> + Send + 'static> BackgroundWork<T, E> {
     /// Starts `work` on a new thread.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub fn begin(bell: Option<&Bell>, work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<Self, E> {
+    pub fn begin(bell: Option<&WakeEvent>, work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<Self, E> {
         let (tell, result) = channel();
         let bell = bell.cloned();
         let work = move || {
             // The receiver may have been dropped.
             let _ = tell.send(work());
-            bell.iter().for_each(Bell::ring);
+            bell.iter().for_each(WakeEvent::notify);
         };
         let thread = std::thread::Builder::new().name("background".into()).stack_size(STACK).spawn(work);
-        thread.map(|_| Background(result)).map_err(|e| io::Error::other(format!("cannot start a thread: {e}")).into())
+        thread
+            .map(|_| BackgroundWork(result))
+            .map_err(|e| io::Error::other(format!("cannot start a thread: {e}")).into())
     }
 
     /// Returns the result, or `None` while the work is running.

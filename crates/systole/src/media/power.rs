@@ -1,13 +1,13 @@
 //! Derives the peer's power state from the serial links.
 
-use super::{Line, Media, Slot};
-use systole_core::{LinkName, Power};
+use super::{LinkSet, LinkSlot, LinkTransport};
+use systole_core::{LinkName, PowerSignal};
 
-impl Media {
+impl LinkSet {
     /// Returns the changes since the last call. Call it last in a loop iteration, because a link that has hung up soon
     /// reopens.
-    pub fn powers(&mut self) -> Vec<(LinkName, Power)> {
-        let changed = |slot: &mut Slot| {
+    pub fn powers(&mut self) -> Vec<(LinkName, PowerSignal)> {
+        let changed = |slot: &mut LinkSlot| {
             let power = of(&slot.line, slot.power)?;
             (slot.power.replace(power) != Some(power)).then(|| (slot.link.clone(), power))
         };
@@ -15,13 +15,13 @@ impl Media {
     }
 }
 
-fn of(line: &Line, before: Option<Power>) -> Option<Power> {
+fn of(line: &LinkTransport, before: Option<PowerSignal>) -> Option<PowerSignal> {
     match (line, before) {
-        (Line::Serial(line), _) if line.reports_power() => Some(Power::On),
+        (LinkTransport::Serial(line), _) if line.reports_power() => Some(PowerSignal::On),
         // The state stays lost until the peer sends on the link again.
-        (Line::Serial(_), Some(Power::Lost)) => Some(Power::Lost),
-        (Line::Serial(_), _) => Some(Power::Unreported),
-        (_, Some(Power::On)) => Some(Power::Lost),
+        (LinkTransport::Serial(_), Some(PowerSignal::Lost)) => Some(PowerSignal::Lost),
+        (LinkTransport::Serial(_), _) => Some(PowerSignal::Unreported),
+        (_, Some(PowerSignal::On)) => Some(PowerSignal::Lost),
         (_, before) => before,
     }
 }

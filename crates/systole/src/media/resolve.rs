@@ -1,7 +1,7 @@
 //! Resolves host names and the default gateway. A lookup can take seconds, so it never runs in the event loop.
 
 use super::LinkError;
-use super::background::Background;
+use super::background::BackgroundWork;
 use crate::state;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -12,7 +12,7 @@ use systole_config::GATEWAY;
 
 /// The source of addresses when the built-in resolver fails.
 #[derive(Debug, Clone)]
-pub enum Fallback {
+pub enum ResolverFallback {
     /// The system's resolver. That of a static executable has no NSS modules, and handles several name servers
     /// differently.
     Getent,
@@ -20,12 +20,12 @@ pub enum Fallback {
     Stored(PathBuf),
 }
 
-impl Fallback {
+impl ResolverFallback {
     /// Looks up a host. Blocks on a program or on the disk.
     pub fn address(&self, host: &str, v6: bool) -> Option<IpAddr> {
         let all = match self {
-            Fallback::Getent => getent(host),
-            Fallback::Stored(state_dir) => state::addresses::read(state_dir).remove(host)?,
+            ResolverFallback::Getent => getent(host),
+            ResolverFallback::Stored(state_dir) => state::addresses::read(state_dir).remove(host)?,
         };
         all.into_iter().find(|ip| ip.is_ipv6() == v6)
     }
@@ -51,27 +51,27 @@ fn getent(host: &str) -> Vec<IpAddr> {
 }
 
 /// The state of a non-blocking lookup.
-pub enum Resolving {
+pub enum HostLookup {
     Idle,
-    UnderWay(Background<IpAddr>),
+    UnderWay(BackgroundWork<IpAddr>),
 }
 
-impl Resolving {
+impl HostLookup {
     /// Polls for the address. Returns a literal address immediately, and `Ok(None)` while a lookup is running.
     ///
     /// # Errors
     /// Fails if the lookup fails. The next call retries.
-    pub fn address(&mut self, host: &str, v6: bool, fallback: &Fallback) -> Result<Option<IpAddr>, LinkError> {
+    pub fn address(&mut self, host: &str, v6: bool, fallback: &ResolverFallback) -> Result<Option<IpAddr>, LinkError> {
         if host.parse::<IpAddr>().is_ok() {
             return look_up(host, v6, fallback).map(Some);
         }
-        if let Resolving::UnderWay(answer) = self {
+        if let HostLookup::UnderWay(answer) = self {
             let Some(found) = answer.take() else { return Ok(None) };
-            *self = Resolving::Idle;
+            *self = HostLookup::Idle;
             return found.map(Some);
         }
         let (name, fallback) = (host.to_owned(), fallback.clone());
-        *self = Resolving::UnderWay(Background::begin(None, move || look_up(&name, v6, &fallback))?);
+        *self = HostLookup::UnderWay(BackgroundWork::begin(None, move || look_up(&name, v6, &fallback))?);
         Ok(None)
     }
 }
@@ -80,7 +80,7 @@ impl Resolving {
 ///
 /// # Errors
 /// Fails if the name is unknown or has no address of the requested family.
-pub fn look_up(host: &str, v6: bool, fallback: &Fallback) -> Result<IpAddr, LinkError> {
+pub fn look_up(host: &str, v6: bool, fallback: &ResolverFallback) -> Result<IpAddr, LinkError> {
     if let Ok(literal) = host.parse::<IpAddr>() {
         return if literal.is_ipv6() == v6 { Ok(literal) } else { Err(wrong_family(host, v6)) };
     }
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn so_has_that_of_the_other_family() {
+    fn ipv6_default_route_has_a_router() {
         let nobody = "0".repeat(32);
         let line = |to: &str, prefix, router: &str| {
             format!("{to} {prefix} {nobody} 00 {router} 00000400 00000001 00000000 00450003     eth0")

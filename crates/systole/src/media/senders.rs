@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use systole_config::{Configuration, Medium};
-use systole_core::{Generation, Message, NodeName, Refusal, Sequence};
-use systole_wire::bears_name;
+use systole_config::{Configuration, LinkConfig};
+use systole_core::{Generation, Message, NodeName, RejectReason, Sequence};
+use systole_wire::claims_sender;
 
 /// The most addresses that are kept for one node.
 const ADDRESSES_MAX: usize = 8;
@@ -12,7 +12,7 @@ const ADDRESSES_MAX: usize = 8;
 const PAUSE_NS: u64 = 100_000_000;
 
 /// The state of one peer.
-struct Sender {
+struct PeerSource {
     node: NodeName,
     /// The source addresses of authenticated frames.
     addresses: BTreeSet<IpAddr>,
@@ -23,37 +23,37 @@ struct Sender {
 }
 
 /// The source addresses of all peers.
-pub struct Senders {
-    others: Vec<Sender>,
+pub struct PeerSources {
+    others: Vec<PeerSource>,
     pause_ns: u64,
 }
 
 /// A rejected frame that appears to come from a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
+pub struct RejectedFrame {
     pub node: NodeName,
-    pub why: Refusal,
+    pub why: RejectReason,
     /// True if it came from a known address of that peer.
     pub placed: bool,
 }
 
-impl Senders {
+impl PeerSources {
     /// Creates the table. In a pair, it starts with the `ucast` addresses.
-    pub fn new(configuration: &Configuration) -> Senders {
+    pub fn new(configuration: &Configuration) -> PeerSources {
         let core = &configuration.core;
         let others = core.nodes.iter().filter(|node| **node != core.me);
-        let sender = |n: &NodeName| Sender {
+        let sender = |n: &NodeName| PeerSource {
             node: n.clone(),
             addresses: BTreeSet::new(),
             newest: BTreeMap::new(),
             passed_ns: [None; 2],
         };
         let pause_ns = u64::try_from(core.timing.keepalive().as_nanos()).unwrap_or(u64::MAX).min(PAUSE_NS);
-        let mut senders = Senders { others: others.map(sender).collect(), pause_ns };
+        let mut senders = PeerSources { others: others.map(sender).collect(), pause_ns };
         if let [only] = senders.others.as_mut_slice() {
             // Only literal addresses. The address behind a host name is learnt from received frames.
-            let ucast = configuration.media.iter().filter_map(|medium| match medium {
-                Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. } => host.parse::<IpAddr>().ok(),
+            let ucast = configuration.links.iter().filter_map(|medium| match medium {
+                LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => host.parse::<IpAddr>().ok(),
                 _ => None,
             });
             only.addresses.extend(ucast.take(ADDRESSES_MAX));
@@ -63,7 +63,7 @@ impl Senders {
 
     /// A frame with a valid signature has arrived on that medium. Anybody can replay an old one, so only a new one shows where its
     /// node is.
-    pub fn heard(&mut self, medium: usize, message: &Message, from: IpAddr) {
+    pub fn received(&mut self, medium: usize, message: &Message, from: IpAddr) {
         let Some(sender) = self.others.iter_mut().find(|sender| sender.node == message.from) else { return };
         let (number, newest) = ((message.generation, message.sequence), sender.newest.entry(medium).or_default());
         if number > *newest {
@@ -87,29 +87,29 @@ impl Senders {
 
     /// Attributes a rejected datagram to a peer. Rate-limited, because each result makes the core re-evaluate its
     /// state.
-    pub fn of_datagram(&mut self, bytes: &[u8], from: IpAddr, why: Refusal, now_ns: u64) -> Option<Refused> {
+    pub fn of_datagram(&mut self, bytes: &[u8], from: IpAddr, why: RejectReason, now_ns: u64) -> Option<RejectedFrame> {
         // Several clusters may share a port: a sender with another name is somebody else, also at a known
         // address.
-        let sender = self.others.iter_mut().find(|sender| bears_name(bytes, &sender.node))?;
+        let sender = self.others.iter_mut().find(|sender| claims_sender(bytes, &sender.node))?;
         let placed = sender.addresses.contains(&from);
         sender.pass(why, placed, now_ns, self.pause_ns)
     }
 
     /// Finds the node that a refused serial frame came from: in a pair it can only be the peer.
-    pub fn of_line(&mut self, why: Refusal, now_ns: u64) -> Option<Refused> {
+    pub fn of_line(&mut self, why: RejectReason, now_ns: u64) -> Option<RejectedFrame> {
         let [only] = self.others.as_mut_slice() else { return None };
         only.pass(why, true, now_ns, self.pause_ns)
     }
 }
 
-impl Sender {
-    fn pass(&mut self, why: Refusal, placed: bool, now_ns: u64, pause_ns: u64) -> Option<Refused> {
+impl PeerSource {
+    fn pass(&mut self, why: RejectReason, placed: bool, now_ns: u64, pause_ns: u64) -> Option<RejectedFrame> {
         let last = &mut self.passed_ns[usize::from(placed)];
         if last.is_some_and(|at| now_ns.saturating_sub(at) < pause_ns) {
             return None;
         }
         *last = Some(now_ns);
-        Some(Refused { node: self.node.clone(), why, placed })
+        Some(RejectedFrame { node: self.node.clone(), why, placed })
     }
 }
 

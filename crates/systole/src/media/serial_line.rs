@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_sys::serial::SerialLink;
-use systole_wire::{Heard, Reject, Session, TextStream};
+use systole_wire::{DecodeError, ReceivedMessage, TextStream, WireSession};
 
 /// The limit on the kernel's queue, in transmission time. A heartbeat that waits here instead can still be replaced by
 /// a newer one.
@@ -15,13 +15,13 @@ const LOOK_AGAIN_NS: u64 = 20_000_000;
 const STUCK_NS: u64 = 3_000_000_000;
 /// How a message is queued on a slow link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Weight {
+pub enum QueueClass {
     /// A heartbeat, which replaces any older queued one.
     Beat,
     /// A repeated request, which is dropped if the link is busy. Other traffic equally shows that this node is alive.
-    Question,
+    Droppable,
     /// Any other message, which is queued in order.
-    Word,
+    Ordered,
 }
 
 /// The limit on queued messages other than heartbeats.
@@ -30,7 +30,7 @@ const WAITING_MAX: usize = 16;
 const READ_MAX: usize = 16 * 1024;
 
 /// A serial link with its receive buffer and send queue.
-pub struct SerialLine {
+pub struct SerialTransport {
     link: SerialLink,
     stream: TextStream,
     /// The frame being written. `written` is the offset in it.
@@ -45,7 +45,7 @@ pub struct SerialLine {
 }
 
 /// The state change that a flush detected.
-pub enum Flow {
+pub enum FlowChange {
     /// No change.
     Same,
     /// The link has just become stuck.
@@ -53,10 +53,10 @@ pub enum Flow {
     Moving,
 }
 
-impl SerialLine {
+impl SerialTransport {
     /// Wraps an open serial device.
-    pub fn new(link: SerialLink) -> SerialLine {
-        SerialLine {
+    pub fn new(link: SerialLink) -> SerialTransport {
+        SerialTransport {
             queue_max: (link.bytes_per_s() * QUEUE_MS / 1000) as usize,
             link,
             stream: TextStream::new(),
@@ -73,8 +73,8 @@ impl SerialLine {
     ///
     /// # Errors
     /// Fails if the device cannot be opened.
-    pub fn open_again(self) -> io::Result<SerialLine> {
-        self.link.open_again().map(SerialLine::new)
+    pub fn open_again(self) -> io::Result<SerialTransport> {
+        self.link.open_again().map(SerialTransport::new)
     }
 
     /// Returns true if the link hangs up when the peer loses power.
@@ -84,12 +84,12 @@ impl SerialLine {
 
     /// Queues a frame. Repeated requests are sent only on an idle link, because ten per second would saturate a slow
     /// one and delay the heartbeats.
-    pub fn put(&mut self, bytes: Vec<u8>, weight: Weight) {
+    pub fn put(&mut self, bytes: Vec<u8>, weight: QueueClass) {
         match weight {
-            Weight::Beat => self.beat = Some(bytes),
-            Weight::Question if !self.is_idle() => {}
-            Weight::Question | Weight::Word if self.waiting.len() >= WAITING_MAX => {}
-            Weight::Question | Weight::Word => self.waiting.push_back(bytes),
+            QueueClass::Beat => self.beat = Some(bytes),
+            QueueClass::Droppable if !self.is_idle() => {}
+            QueueClass::Droppable | QueueClass::Ordered if self.waiting.len() >= WAITING_MAX => {}
+            QueueClass::Droppable | QueueClass::Ordered => self.waiting.push_back(bytes),
         }
     }
 
@@ -101,7 +101,7 @@ impl SerialLine {
     ///
     /// # Errors
     /// The line is gone (hang-up, unplugged adapter).
-    pub fn flush(&mut self, now_ns: u64) -> io::Result<Flow> {
+    pub fn flush(&mut self, now_ns: u64) -> io::Result<FlowChange> {
         while self.has_more() {
             if self.written == 0 && self.link.queued_output()? > self.queue_max {
                 return self.blocked(now_ns);
@@ -121,7 +121,7 @@ impl SerialLine {
         if !self.stuck {
             self.blocked_since_ns = None;
         }
-        Ok(Flow::Same)
+        Ok(FlowChange::Same)
     }
 
     fn has_more(&mut self) -> bool {
@@ -131,24 +131,24 @@ impl SerialLine {
         !self.current.is_empty()
     }
 
-    fn blocked(&mut self, now_ns: u64) -> io::Result<Flow> {
+    fn blocked(&mut self, now_ns: u64) -> io::Result<FlowChange> {
         let since = *self.blocked_since_ns.get_or_insert(now_ns);
         if now_ns.saturating_sub(since) < STUCK_NS {
-            return Ok(Flow::Same);
+            return Ok(FlowChange::Same);
         }
         // Keep the partly written frame: retrying it is how recovery is detected.
         self.waiting.clear();
-        Ok(if std::mem::replace(&mut self.stuck, true) { Flow::Same } else { Flow::Stuck })
+        Ok(if std::mem::replace(&mut self.stuck, true) { FlowChange::Same } else { FlowChange::Stuck })
     }
 
     /// Discards the stale data in the kernel's queue after a recovery, so that the next heartbeat is current.
-    fn moves_again(&mut self) -> io::Result<Flow> {
+    fn moves_again(&mut self) -> io::Result<FlowChange> {
         self.link.discard_output()?;
         self.current.clear();
         self.written = 0;
         self.blocked_since_ns = None;
         self.stuck = false;
-        Ok(Flow::Moving)
+        Ok(FlowChange::Moving)
     }
 
     /// Returns when to retry a blocked write. A stuck link is retried only with each heartbeat.
@@ -167,8 +167,8 @@ impl SerialLine {
     /// The line is gone.
     pub fn read(
         &mut self,
-        session: &mut Session,
-        mut each: impl FnMut(Result<Option<Heard>, Reject>),
+        session: &mut WireSession,
+        mut each: impl FnMut(Result<Option<ReceivedMessage>, DecodeError>),
     ) -> io::Result<()> {
         let mut bytes = [0_u8; 4096];
         let mut total = 0;
@@ -188,7 +188,7 @@ impl SerialLine {
     }
 }
 
-impl AsFd for SerialLine {
+impl AsFd for SerialTransport {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.link.as_fd()
     }

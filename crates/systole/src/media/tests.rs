@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 
 #[test]
 fn media_on_one_card_are_one_link_with_all_their_names() {
-    let mcast = |device: &str, last: u8| Medium::Mcast {
+    let mcast = |device: &str, last: u8| LinkConfig::Mcast {
         device: device.into(),
         group: Ipv4Addr::new(239, 255, 77, last),
         port: 6941,
@@ -15,14 +15,14 @@ fn media_on_one_card_are_one_link_with_all_their_names() {
         loopback: false,
     };
     let wanted = vec![mcast("lo", 1), mcast("lo", 2), mcast("no-such-card", 3), mcast("no-such-card", 4)];
-    let bell = Bell::new().unwrap();
-    let configuration = Configuration { media: wanted, ..crate::hands::testing::configuration(vec![]) };
-    let mut media = Media::new(&configuration, super::Fallback::Getent, bell.clone());
+    let bell = WakeEvent::new().unwrap();
+    let configuration = Configuration { links: wanted, ..crate::hands::testing::configuration(vec![]) };
+    let mut media = LinkSet::new(&configuration, super::ResolverFallback::Getent, bell.clone());
     let mut changes = media.open_due(0);
     while changes.len() < 4 {
         // Other tests send signals to this process.
         rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&bell, PollFlags::IN)], None)).unwrap();
-        bell.quiet();
+        bell.reset();
         changes.extend(media.open_due(0));
     }
     let said = |link: &str| changes.iter().rfind(|change| *change.link.0 == *link).unwrap();

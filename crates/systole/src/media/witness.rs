@@ -2,14 +2,14 @@
 //! interface.
 
 use super::LinkError;
-use super::background::{Background, Bell};
-use super::resolve::{Fallback, look_up};
+use super::background::{BackgroundWork, WakeEvent};
+use super::resolve::{ResolverFallback, look_up};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
-use systole_config::{Configuration, Medium, Witness};
+use systole_config::{Configuration, LinkConfig, WitnessConfig};
 use systole_core::{Message, NodeName};
-use systole_sys::udp::Caller;
-use systole_wire::Session;
+use systole_sys::udp::UdpClient;
+use systole_wire::WireSession;
 
 /// The witness's name is resolved again after this long without a response.
 const LOOK_AGAIN_NS: u64 = 5_000_000_000;
@@ -20,7 +20,7 @@ const ANSWER_MAX: usize = 1024;
 
 /// The configured location of a witness host.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct WitnessEndpoint {
     pub name: NodeName,
     pub host: String,
     port: u16,
@@ -29,15 +29,16 @@ pub struct Place {
     services: Vec<IpAddr>,
 }
 
-impl Place {
+impl WitnessEndpoint {
     /// Returns the location, or `None` if no witness host is configured.
-    pub fn of(configuration: &Configuration) -> Option<Place> {
-        let Some(Witness::Machine { name, host, port: Some(port) }) = configuration.witness.clone() else {
+    pub fn of(configuration: &Configuration) -> Option<WitnessEndpoint> {
+        let Some(WitnessConfig::Machine { name, host, port: Some(port) }) = configuration.witness.clone() else {
             return None;
         };
-        let broadcast = configuration.media.iter().find(|medium| matches!(medium, Medium::Bcast { .. }));
-        let device = if host == name.as_str() { broadcast.and_then(Medium::device).map(str::to_owned) } else { None };
-        Some(Place { name, host, port, device, services: configuration.service_addresses() })
+        let broadcast = configuration.links.iter().find(|medium| matches!(medium, LinkConfig::Bcast { .. }));
+        let device =
+            if host == name.as_str() { broadcast.and_then(LinkConfig::device).map(str::to_owned) } else { None };
+        Some(WitnessEndpoint { name, host, port, device, services: configuration.service_addresses() })
     }
 
     /// Returns true if the witness can be reached even if its name does not resolve.
@@ -49,19 +50,19 @@ impl Place {
     ///
     /// # Errors
     /// Fails if the name does not resolve and there is no broadcast link, or if the socket cannot be opened.
-    pub fn open(&self, fallback: &Fallback) -> Result<Caller, LinkError> {
+    pub fn open(&self, fallback: &ResolverFallback) -> Result<UdpClient, LinkError> {
         let found =
             look_up(&self.host, false, fallback).or_else(|why| look_up(&self.host, true, fallback).map_err(|_| why));
         let opened = match (found, &self.device) {
-            (Ok(ip), _) => Caller::to((ip, self.port).into()),
-            (Err(_), Some(device)) => Caller::to_all(device, self.port, &self.services),
+            (Ok(ip), _) => UdpClient::to((ip, self.port).into()),
+            (Err(_), Some(device)) => UdpClient::to_all(device, self.port, &self.services),
             (Err(why), None) => return Err(why),
         };
         opened.map_err(LinkError::Io)
     }
 
     /// Reads the pending responses from the witness.
-    pub fn answers(&self, caller: &Caller, session: &mut Session) -> Vec<Message> {
+    pub fn answers(&self, caller: &UdpClient, session: &mut WireSession) -> Vec<Message> {
         let mut buffer = [0; ANSWER_MAX];
         let read = std::iter::from_fn(|| Some(session.read_datagram(caller.receive(&mut buffer)?)));
         let messages = read.take(BURST).flatten().flatten().map(|heard| heard.message);
@@ -70,18 +71,18 @@ impl Place {
 }
 
 /// A socket to the witness that is reopened when necessary.
-pub struct Way {
-    place: Place,
-    fallback: Fallback,
-    caller: Option<Caller>,
-    opening: Option<Background<Caller>>,
+pub struct WitnessChannel {
+    place: WitnessEndpoint,
+    fallback: ResolverFallback,
+    caller: Option<UdpClient>,
+    opening: Option<BackgroundWork<UdpClient>>,
     look_at_ns: u64,
 }
 
-impl Way {
+impl WitnessChannel {
     /// Creates the channel without opening it.
-    pub fn to(place: Place, fallback: Fallback) -> Way {
-        Way { place, fallback, caller: None, opening: None, look_at_ns: 0 }
+    pub fn to(place: WitnessEndpoint, fallback: ResolverFallback) -> WitnessChannel {
+        WitnessChannel { place, fallback, caller: None, opening: None, look_at_ns: 0 }
     }
 
     /// Returns the socket to poll, if it is open.
@@ -90,17 +91,17 @@ impl Way {
     }
 
     /// Opens the socket in the background, at start-up and whenever the witness stops responding.
-    pub fn look_after(&mut self, bell: &Bell, now_ns: u64) {
-        if let Some(opened) = self.opening.as_ref().and_then(Background::take) {
+    pub fn maintain(&mut self, bell: &WakeEvent, now_ns: u64) {
+        if let Some(opened) = self.opening.as_ref().and_then(BackgroundWork::take) {
             (self.opening, self.look_at_ns) = (None, now_ns + LOOK_AGAIN_NS);
             // Keep the old socket if the address is unchanged, because a response may be in flight.
-            let moved = |new: &Caller| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
+            let moved = |new: &UdpClient| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
             self.caller = opened.ok().filter(moved).or(self.caller.take());
         }
         if self.opening.is_none() && now_ns >= self.look_at_ns {
             let (place, fallback) = (self.place.clone(), self.fallback.clone());
             (self.opening, self.look_at_ns) =
-                (Background::begin(Some(bell), move || place.open(&fallback)).ok(), now_ns + LOOK_AGAIN_NS);
+                (BackgroundWork::begin(Some(bell), move || place.open(&fallback)).ok(), now_ns + LOOK_AGAIN_NS);
         }
     }
 
@@ -113,7 +114,7 @@ impl Way {
     }
 
     /// Reads the pending responses.
-    pub fn receive(&mut self, session: &mut Session, now_ns: u64) -> Vec<Message> {
+    pub fn receive(&mut self, session: &mut WireSession, now_ns: u64) -> Vec<Message> {
         let answers = self.caller.as_ref().map(|caller| self.place.answers(caller, session)).unwrap_or_default();
         if !answers.is_empty() {
             self.look_at_ns = now_ns + LOOK_AGAIN_NS;

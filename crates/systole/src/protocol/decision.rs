@@ -1,22 +1,22 @@
 //! Decisions about groups and their timed stages, as sent over the control socket.
 
-use super::tally::Tally;
+use super::tally::GroupCounters;
 use serde::{Deserialize, Serialize};
-use systole_core::status::Verdict;
-use systole_core::{Decision, GroupId, NodeName};
+use systole_core::status::TimeoutReason;
+use systole_core::{GroupDecision, GroupId, NodeName};
 
 /// The recent decisions about one group, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OfGroup {
+pub struct GroupDecisions {
     pub group: GroupId,
-    pub records: Vec<Record>,
+    pub records: Vec<DecisionRecord>,
     /// Actions refused since the last decision.
-    pub refused: Vec<Refusal>,
+    pub refused: Vec<RefusedAction>,
     #[serde(default)]
-    pub tally: Tally,
+    pub tally: GroupCounters,
 }
 
-impl OfGroup {
+impl GroupDecisions {
     /// Removes the arguments from resource names, because they may be secret.
     pub fn hide_arguments(&mut self) {
         let stages = self.records.iter_mut().flat_map(|record| &mut record.stages);
@@ -29,26 +29,26 @@ impl OfGroup {
 
 /// One decision, with its reason and outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    pub what: What,
+pub struct DecisionRecord {
+    pub what: DecisionKind,
     /// Milliseconds since 1970.
     pub at_ms: u64,
     pub why: String,
     /// The node that failed, released the group or shut down.
     pub from: Option<NodeName>,
     /// Whether that node was declared dead before `deadtime` and, if not, why.
-    pub limit: Option<Verdict>,
+    pub limit: Option<TimeoutReason>,
     /// `None` while the operation is in progress.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<DecisionOutcome>,
     /// Actions refused since the previous decision.
-    pub refused: Vec<Refusal>,
-    pub stages: Vec<Stage>,
+    pub refused: Vec<RefusedAction>,
+    pub stages: Vec<DecisionStage>,
 }
 
 /// The kind of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub enum DecisionKind {
     Taken,
     Restarted,
     /// The group kept running during a daemon restart.
@@ -59,14 +59,14 @@ pub enum What {
 /// The result of carrying out a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Outcome {
+pub enum DecisionOutcome {
     Done,
     Failed { why: String },
 }
 
 /// A refused action and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct RefusedAction {
     /// Milliseconds since 1970.
     pub at_ms: u64,
     pub why: String,
@@ -74,8 +74,8 @@ pub struct Refusal {
 
 /// A timed step in making or carrying out a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stage {
-    pub mark: Mark,
+pub struct DecisionStage {
+    pub mark: StageKind,
     /// The resource concerned, if any.
     pub of: Option<String>,
     /// The time on the monotonic clock, which both daemon processes share.
@@ -86,7 +86,7 @@ pub struct Stage {
 /// The kind of a stage. The declaration order breaks ties between equal times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Mark {
+pub enum StageKind {
     /// The last heartbeat from the previously active node arrived.
     LastBeat,
     /// An operator made the request on this node.
@@ -94,8 +94,10 @@ pub enum Mark {
     /// The first probe that the previously active node did not answer was sent.
     Questioned,
     /// ARP probes for the service addresses were sent.
-    WireAsked,
-    WireAnswered,
+    #[serde(rename = "wire_asked")]
+    ArpProbeSent,
+    #[serde(rename = "wire_answered")]
+    ArpProbeFinished,
     /// The previously active node was declared dead.
     Verdict,
     /// The previously active node first reported that it was stopping the group.
@@ -113,42 +115,42 @@ pub enum Mark {
     Answered,
 }
 
-impl Record {
+impl DecisionRecord {
     /// Creates a record without stages or an outcome.
-    pub fn new(what: What, at_ms: u64, why: String) -> Record {
+    pub fn new(what: DecisionKind, at_ms: u64, why: String) -> DecisionRecord {
         let (refused, stages) = (Vec::new(), Vec::new());
-        Record { what, at_ms, why, from: None, limit: None, outcome: None, refused, stages }
+        DecisionRecord { what, at_ms, why, from: None, limit: None, outcome: None, refused, stages }
     }
 
     /// Returns true if the decision started the group here or kept it running.
     pub fn is_start(&self) -> bool {
-        self.what != What::Released
+        self.what != DecisionKind::Released
     }
 
     /// Inserts the stages known to the heart process before those that the job has already recorded.
-    pub fn learn(&mut self, decision: &Decision) {
+    pub fn learn(&mut self, decision: &GroupDecision) {
         self.from.clone_from(&decision.from);
         self.limit = decision.silence.and_then(|silence| silence.limit);
         let silence = decision.silence;
         let moments = [
-            (Mark::LastBeat, silence.and_then(|s| s.last_heard)),
-            (Mark::Asked, decision.asked),
-            (Mark::Questioned, silence.and_then(|s| s.questioned)),
-            (Mark::WireAsked, decision.wire.map(|(asked, _)| asked)),
-            (Mark::WireAnswered, decision.wire.map(|(_, answered)| answered)),
-            (Mark::Verdict, silence.map(|s| s.verdict)),
-            (Mark::LettingGo, decision.letting_go),
-            (Mark::Decided, Some(decision.at)),
+            (StageKind::LastBeat, silence.and_then(|s| s.last_heard)),
+            (StageKind::Asked, decision.asked),
+            (StageKind::Questioned, silence.and_then(|s| s.questioned)),
+            (StageKind::ArpProbeSent, decision.arp_probe.map(|(asked, _)| asked)),
+            (StageKind::ArpProbeFinished, decision.arp_probe.map(|(_, answered)| answered)),
+            (StageKind::Verdict, silence.map(|s| s.verdict)),
+            (StageKind::LettingGo, decision.letting_go),
+            (StageKind::Decided, Some(decision.at)),
         ];
-        let stage = |(mark, at): (Mark, Option<systole_core::Moment>)| {
-            at.map(|at| Stage { mark, of: None, at_ns: at.0, took_ns: None })
+        let stage = |(mark, at): (StageKind, Option<systole_core::Moment>)| {
+            at.map(|at| DecisionStage { mark, of: None, at_ns: at.0, took_ns: None })
         };
         self.stages.splice(0..0, moments.into_iter().filter_map(stage));
     }
 
     /// Returns the stages in chronological order.
-    pub fn in_order(&self) -> Vec<&Stage> {
-        let mut stages: Vec<&Stage> = self.stages.iter().collect();
+    pub fn in_order(&self) -> Vec<&DecisionStage> {
+        let mut stages: Vec<&DecisionStage> = self.stages.iter().collect();
         stages.sort_by_key(|stage| (stage.at_ns, stage.mark));
         stages
     }

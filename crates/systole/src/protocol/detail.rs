@@ -9,16 +9,16 @@ use systole_core::GroupId;
 
 /// The structured data of a finding.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Detail {
-    Rival(Rival),
-    Fixed(Fixed),
+pub enum FindingDetail {
+    AddressConflict(AddressConflict),
+    Fixed(PermanentAddress),
     Route(LostRoute),
-    Service(Service),
+    Service(ServiceFinding),
 }
 
 /// Another machine that answers for one of this node's service addresses, or for all addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rival {
+pub struct AddressConflict {
     /// `None` if the machine answers for unused addresses (proxy ARP).
     pub address: Option<IpAddr>,
     /// The machine's MAC address or, if `unanswered`, its IP address.
@@ -33,7 +33,7 @@ pub struct Rival {
 
 /// A service address that would outlive a dead daemon, because the kernel rejected its lifetime.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fixed {
+pub struct PermanentAddress {
     pub address: IpAddr,
     pub interface: String,
     /// The kernel's error.
@@ -53,7 +53,7 @@ pub struct LostRoute {
 
 /// A service on this node whose state is worth reporting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Service {
+pub struct ServiceFinding {
     pub group: GroupId,
     pub service: String,
     pub state: ServiceState,
@@ -80,12 +80,14 @@ pub enum ServiceState {
     Degraded { why: String },
 }
 
-impl Detail {
+impl FindingDetail {
     /// Returns the finding's key, whether it is only a remark, and its message.
     pub(super) fn words(&self) -> (FindingKey, bool, String) {
         match self {
-            Detail::Rival(rival) => (FindingKind::AddressConflict.of(&rival.by), false, rival.sentence()),
-            Detail::Fixed(Fixed { address, interface, why }) => {
+            FindingDetail::AddressConflict(rival) => {
+                (FindingKind::AddressConflict.of(&rival.by), false, rival.sentence())
+            }
+            FindingDetail::Fixed(PermanentAddress { address, interface, why }) => {
                 let text = format!(
                     "{address} on {interface} does not expire, because the kernel rejected its lifetime \
                      ({why}); if this daemon hangs or is killed, the address stays here, and only the peer's \
@@ -93,8 +95,8 @@ impl Detail {
                 );
                 (FindingKind::AddressLifetime.of(address), false, text)
             }
-            Detail::Route(lost) => (FindingKind::Route.of(&lost.route), false, lost.to_string()),
-            Detail::Service(Service { service, state, .. }) => {
+            FindingDetail::Route(lost) => (FindingKind::Route.of(&lost.route), false, lost.to_string()),
+            FindingDetail::Service(ServiceFinding { service, state, .. }) => {
                 let (remark, text) = state.words(service);
                 (FindingKind::Service.of(service), remark, text)
             }
@@ -102,7 +104,7 @@ impl Detail {
     }
 }
 
-impl Rival {
+impl AddressConflict {
     fn sentence(&self) -> String {
         let (by, lasts, ago) = (&self.by, span(self.for_ms), span(self.last_ms));
         match self.address {

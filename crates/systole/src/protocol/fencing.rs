@@ -8,7 +8,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The status of one fence device.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fencing {
+pub struct FenceDeviceStatus {
     /// The node that the device powers off.
     pub node: NodeName,
     /// The position among that node's devices, starting at 1.
@@ -26,11 +26,11 @@ pub struct Fencing {
     pub switched: bool,
 }
 
-impl Fencing {
+impl FenceDeviceStatus {
     /// Returns true if every listed node has a real device that passed `systole fence test` and still responds. False
     /// for an empty list.
-    pub fn is_tested(all: &[Fencing]) -> bool {
-        let good = |one: &&Fencing| {
+    pub fn is_tested(all: &[FenceDeviceStatus]) -> bool {
+        let good = |one: &&FenceDeviceStatus| {
             !one.pretends && one.switched && one.fails.is_none() && one.tested_ms.is_some_and(|age| age < DAY_MS)
         };
         !all.is_empty() && all.iter().all(|one| all.iter().filter(good).any(|good| good.node == one.node))
@@ -42,18 +42,26 @@ impl Fencing {
 fn each_node_needs_one_real_device_that_has_switched_and_answers() {
     let of = |node: &str, tested_ms, pretends| {
         let node = NodeName::new(node).ok()?;
-        Some(Fencing { node, number: 1, device: String::new(), tested_ms, fails: None, pretends, switched: true })
+        Some(FenceDeviceStatus {
+            node,
+            number: 1,
+            device: String::new(),
+            tested_ms,
+            fails: None,
+            pretends,
+            switched: true,
+        })
     };
     for (all, expected) in [
         (vec![], false),
         (vec![of("a", None, false), of("a", Some(DAY_MS - 1), false)], true),
         (vec![of("a", Some(DAY_MS), false)], false),
         (vec![of("a", Some(0), true)], false),
-        (vec![of("a", Some(0), false).map(|one| Fencing { switched: false, ..one })], false),
-        (vec![of("a", Some(0), false).map(|one| Fencing { fails: Some("401".into()), ..one })], false),
+        (vec![of("a", Some(0), false).map(|one| FenceDeviceStatus { switched: false, ..one })], false),
+        (vec![of("a", Some(0), false).map(|one| FenceDeviceStatus { fails: Some("401".into()), ..one })], false),
         (vec![of("a", Some(0), false), of("b", None, false)], false),
     ] {
-        let all: Vec<Fencing> = all.into_iter().flatten().collect();
-        assert_eq!(Fencing::is_tested(&all), expected, "{all:?}");
+        let all: Vec<FenceDeviceStatus> = all.into_iter().flatten().collect();
+        assert_eq!(FenceDeviceStatus::is_tested(&all), expected, "{all:?}");
     }
 }

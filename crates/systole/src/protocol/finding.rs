@@ -1,6 +1,6 @@
 //! Findings: ongoing problems on a node, as sent over the control socket and the bridge.
 
-use super::detail::{Detail, Fixed, LostRoute, Rival, Service};
+use super::detail::{AddressConflict, FindingDetail, LostRoute, PermanentAddress, ServiceFinding};
 use super::finding_key::FindingKey;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ pub struct Finding {
     pub not_ready: bool,
     /// Structured data for the JSON output.
     #[serde(skip)]
-    pub detail: Option<Box<Detail>>,
+    pub detail: Option<Box<FindingDetail>>,
 }
 
 impl Finding {
@@ -37,13 +37,13 @@ impl Finding {
     }
 
     /// Returns the details if the finding is about the state of a service.
-    pub fn service(&self) -> Option<&Service> {
-        if let Some(Detail::Service(service)) = self.detail.as_deref() { Some(service) } else { None }
+    pub fn service(&self) -> Option<&ServiceFinding> {
+        if let Some(FindingDetail::Service(service)) = self.detail.as_deref() { Some(service) } else { None }
     }
 }
 
-impl From<Detail> for Finding {
-    fn from(detail: Detail) -> Finding {
+impl From<FindingDetail> for Finding {
+    fn from(detail: FindingDetail) -> Finding {
         let (about, remark, text) = detail.words();
         Finding { about, text, group: None, remark, not_ready: false, detail: Some(Box::new(detail)) }
     }
@@ -51,42 +51,43 @@ impl From<Detail> for Finding {
 
 /// All findings of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "ByKind", into = "ByKind")]
-pub struct Found {
+#[serde(from = "FindingsByKind", into = "FindingsByKind")]
+pub struct NodeFindings {
     pub findings: Vec<Finding>,
 }
 
-impl Found {
+impl NodeFindings {
     /// Splits the findings by kind.
-    pub fn by_kind(&self) -> ByKind {
+    pub fn by_kind(&self) -> FindingsByKind {
         self.clone().into()
     }
 }
 
 /// Findings split into one list per kind, which is their released format on the control socket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ByKind {
+pub struct FindingsByKind {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rivals: Vec<Rival>,
+    #[serde(rename = "rivals")]
+    pub address_conflicts: Vec<AddressConflict>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fixed: Vec<Fixed>,
+    pub fixed: Vec<PermanentAddress>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<LostRoute>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub services: Vec<Service>,
+    pub services: Vec<ServiceFinding>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
 }
 
-impl From<Found> for ByKind {
-    fn from(found: Found) -> ByKind {
-        let mut all = ByKind::default();
+impl From<NodeFindings> for FindingsByKind {
+    fn from(found: NodeFindings) -> FindingsByKind {
+        let mut all = FindingsByKind::default();
         for mut finding in found.findings {
             match finding.detail.take().map(|detail| *detail) {
-                Some(Detail::Rival(rival)) => all.rivals.push(rival),
-                Some(Detail::Fixed(fixed)) => all.fixed.push(fixed),
-                Some(Detail::Route(route)) => all.routes.push(route),
-                Some(Detail::Service(service)) => all.services.push(service),
+                Some(FindingDetail::AddressConflict(rival)) => all.address_conflicts.push(rival),
+                Some(FindingDetail::Fixed(fixed)) => all.fixed.push(fixed),
+                Some(FindingDetail::Route(route)) => all.routes.push(route),
+                Some(FindingDetail::Service(service)) => all.services.push(service),
                 None => all.findings.push(finding),
             }
         }
@@ -94,11 +95,14 @@ impl From<Found> for ByKind {
     }
 }
 
-impl From<ByKind> for Found {
-    fn from(ByKind { rivals, fixed, routes, services, findings }: ByKind) -> Found {
-        let network = rivals.into_iter().map(Detail::Rival).chain(fixed.into_iter().map(Detail::Fixed));
-        let network = network.chain(routes.into_iter().map(Detail::Route)).map(Finding::from);
-        let services = services.into_iter().map(Detail::Service).map(Finding::from);
-        Found { findings: network.chain(findings).chain(services).collect() }
+impl From<FindingsByKind> for NodeFindings {
+    fn from(
+        FindingsByKind { address_conflicts: rivals, fixed, routes, services, findings }: FindingsByKind,
+    ) -> NodeFindings {
+        let network =
+            rivals.into_iter().map(FindingDetail::AddressConflict).chain(fixed.into_iter().map(FindingDetail::Fixed));
+        let network = network.chain(routes.into_iter().map(FindingDetail::Route)).map(Finding::from);
+        let services = services.into_iter().map(FindingDetail::Service).map(Finding::from);
+        NodeFindings { findings: network.chain(findings).chain(services).collect() }
     }
 }

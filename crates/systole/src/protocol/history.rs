@@ -6,7 +6,7 @@ use systole_core::NodeName;
 
 /// One event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
+pub struct HistoryEntry {
     /// A sequence number that increases on the recording node.
     pub number: u64,
     /// Milliseconds since 1970, by the clock of this node.
@@ -19,8 +19,8 @@ pub struct Entry {
 
 /// The latest events of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Story {
+pub struct HistoryExcerpt {
     /// The node's wall clock when it sent the events.
     pub now_ms: u64,
-    pub entries: Vec<Entry>,
+    pub entries: Vec<HistoryEntry>,
 }

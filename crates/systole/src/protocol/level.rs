@@ -1,16 +1,16 @@
 //! The protection level of a running node, and the faults that lower it. See `systole_core::level` for the rules.
 
-use super::fencing::Fencing;
-use super::finding::Found;
+use super::fencing::FenceDeviceStatus;
+use super::finding::NodeFindings;
 use super::finding_key::FindingKind;
 use crate::text::clean;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use systole_config::level as text;
-use systole_core::level::{Evidence, Raise, Safeguards, level};
-use systole_core::readiness::{Check, Safeguard};
+use systole_core::level::{LevelUpgrade, SafeguardEvidence, Safeguards, level};
+use systole_core::readiness::{Safeguard, SafeguardCheck};
 use systole_core::status::{LinkStatus, NodeStatus};
-use systole_core::{LinkName, Rule, Status};
+use systole_core::{ClusterStatus, LinkName, QuorumRule};
 
 /// The current protection level and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,12 +19,12 @@ pub struct ProtectionLevel {
     /// A description of the level and of what the next level requires.
     pub text: String,
     /// Absent in responses from older daemons.
-    pub detail: Option<Derived>,
+    pub detail: Option<LevelDetail>,
 }
 
 /// The configured protection level, and the effect of current faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Derived {
+pub struct LevelDetail {
     pub level: u8,
     /// The guarantee that the level gives.
     pub means: String,
@@ -32,23 +32,23 @@ pub struct Derived {
     pub missing: String,
     /// The level under the current faults, or `None` if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub now: Option<Now>,
+    pub now: Option<CurrentLevel>,
 }
 
 /// The protection level under the current faults.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Now {
+pub struct CurrentLevel {
     pub level: u8,
     pub means: String,
     /// Why this level is not higher.
     pub missing: String,
     #[serde(flatten)]
-    pub faults: Faults,
+    pub faults: LevelFaults,
 }
 
 /// The current faults that affect the protection level.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Faults {
+pub struct LevelFaults {
     /// Links that are closed here, or that have failed while the peer was reachable on another link.
     pub without: Vec<LinkName>,
     /// Addresses whose lifetime the kernel refused.
@@ -67,18 +67,18 @@ pub struct Faults {
 
 impl ProtectionLevel {
     /// The level that the configuration allows, and what the faults leave of it. `None` for a configuration without links.
-    pub fn of(safeguards: &Safeguards, faults: Faults) -> Option<ProtectionLevel> {
-        let whole = level(safeguards, &Evidence::default())?;
+    pub fn of(safeguards: &Safeguards, faults: LevelFaults) -> Option<ProtectionLevel> {
+        let whole = level(safeguards, &SafeguardEvidence::default())?;
         // If all links have failed there is no level, and `status` already reports the links.
-        let current = if faults == Faults::default() { None } else { level(safeguards, &faults.evidence()) };
+        let current = if faults == LevelFaults::default() { None } else { level(safeguards, &faults.evidence()) };
         let same_limit = current.as_ref().is_none_or(|current| current.limit == whole.limit);
-        let now = current.map(|now| Now {
+        let now = current.map(|now| CurrentLevel {
             level: now.number(),
             means: text::means(now.number()).to_owned(),
             missing: text::because(&now.limit),
             faults,
         });
-        let derived = Derived {
+        let derived = LevelDetail {
             level: whole.number(),
             means: text::means(whole.number()).to_owned(),
             missing: text::because(&whole.limit) + &whole.raise.as_ref().map(would_help).unwrap_or_default(),
@@ -88,7 +88,7 @@ impl ProtectionLevel {
     }
 }
 
-fn would_help(Raise { link, expire, level }: &Raise) -> String {
+fn would_help(LevelUpgrade { link, expire, level }: &LevelUpgrade) -> String {
     let link = link.as_ref().map(|link| format!("`{}`", text::line(link)));
     let expire = expire.then(|| "`#@ expire on`".to_owned());
     let both: Vec<String> = expire.into_iter().chain(link).collect();
@@ -96,8 +96,8 @@ fn would_help(Raise { link, expire, level }: &Raise) -> String {
 }
 
 /// Describes the level, starting with the current one. `same_limit` is true if the faults add no new risk.
-fn line(derived: &Derived, same_limit: bool) -> String {
-    let Derived { level, means, missing, now } = derived;
+fn line(derived: &LevelDetail, same_limit: bool) -> String {
+    let LevelDetail { level, means, missing, now } = derived;
     let headline = derived.headline();
     let lack = |level: u8, missing: &str| match level {
         4 => String::new(),
@@ -120,7 +120,7 @@ fn line(derived: &Derived, same_limit: bool) -> String {
     }
 }
 
-impl Derived {
+impl LevelDetail {
     /// Returns the configured level and its meaning, in one line.
     pub fn headline(&self) -> String {
         format!("Protection level {} of 4: {}", self.level, self.means)
@@ -143,9 +143,9 @@ fn failed_links(peer: &NodeStatus) -> impl Iterator<Item = &LinkName> {
     peer.links.iter().filter(move |link| !link.up && (is_heard || failed_earlier(link))).map(|link| &link.link)
 }
 
-impl Faults {
+impl LevelFaults {
     /// Collects the current faults.
-    pub fn of(status: &Status, found: &Found, fences: &[Fencing]) -> Faults {
+    pub fn of(status: &ClusterStatus, found: &NodeFindings, fences: &[FenceDeviceStatus]) -> LevelFaults {
         let peers = status.nodes.iter().filter(|node| !node.me);
         let silent: Vec<&LinkName> = peers.flat_map(failed_links).collect();
         let mut without: Vec<LinkName> = Vec::new();
@@ -156,18 +156,18 @@ impl Faults {
             }
         }
         let fixed = found.by_kind().fixed.iter().map(|fixed| fixed.address).collect();
-        let is_broken = |check: &Check| check.safeguard == Safeguard::Quorum && !check.is_healthy();
+        let is_broken = |check: &SafeguardCheck| check.safeguard == Safeguard::Quorum && !check.is_healthy();
         let unwitnessed = status.safeguards.iter().any(is_broken)
             || found.findings.iter().any(|finding| finding.about.kind == FindingKind::WitnessHost)
-            || status.voices.as_ref().is_some_and(|voices| voices.rule == Rule::Pair);
-        let fence_untested = !fences.is_empty() && !Fencing::is_tested(fences);
+            || status.quorum.as_ref().is_some_and(|voices| voices.rule == QuorumRule::Pair);
+        let fence_untested = !fences.is_empty() && !FenceDeviceStatus::is_tested(fences);
         let replica_not_ready =
             status.safeguards.iter().any(|check| check.safeguard == Safeguard::Replica && !check.is_healthy());
-        Faults { without, fixed, unwitnessed, fence_untested, replica_not_ready }
+        LevelFaults { without, fixed, unwitnessed, fence_untested, replica_not_ready }
     }
 
-    fn evidence(&self) -> Evidence {
-        Evidence {
+    fn evidence(&self) -> SafeguardEvidence {
+        SafeguardEvidence {
             failed_links: self.without.clone(),
             expiry_failed: !self.fixed.is_empty(),
             quorum_inactive: self.unwitnessed,

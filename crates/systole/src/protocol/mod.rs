@@ -13,22 +13,22 @@ mod probe;
 mod tally;
 mod witnessing;
 
-pub use delivered::Delivered;
-pub use detail::{Detail, Fixed, LostRoute, Rival, Service, ServiceState};
-pub use fencing::Fencing;
-pub use finding::{Finding, Found};
+pub use delivered::DeliveryReport;
+pub use detail::{AddressConflict, FindingDetail, LostRoute, PermanentAddress, ServiceFinding, ServiceState};
+pub use fencing::FenceDeviceStatus;
+pub use finding::{Finding, NodeFindings};
 pub use finding_key::{FindingKey, FindingKind};
-pub use history::{Entry, Story};
+pub use history::{HistoryEntry, HistoryExcerpt};
 pub use level::ProtectionLevel;
 pub use probe::{ProbeMessage, ProbeOutcome, ProbedAddress};
-pub use tally::Tally;
-pub use witnessing::Witnessing;
+pub use tally::GroupCounters;
+pub use witnessing::WitnessedPairStatus;
 
-use decision::OfGroup;
+use decision::GroupDecisions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use systole_config::Protection;
-use systole_core::{Answer, Ask, NodeName};
+use systole_config::KeySummary;
+use systole_core::{ClusterRequest, ClusterResponse, NodeName};
 
 /// Longest request line, in bytes.
 pub const REQUEST_MAX: usize = 64 * 1024;
@@ -38,9 +38,9 @@ pub const NOT_UNDERSTOOD: &str = "the request is not understood";
 
 /// A request, such as `{"ask":"status"}`, `{"want":"history"}` or `{"explain":true,"level":true}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Question {
+pub struct ControlRequest {
     #[serde(flatten)]
-    pub wanted: Wanted,
+    pub wanted: RequestKind,
     /// Include the protection level in a status.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub level: bool,
@@ -49,7 +49,7 @@ pub struct Question {
 /// A request that the hands process handles itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Want {
+pub enum HandsRequest {
     /// Fetch the history of all nodes.
     History,
     /// Send a test notification to all recipients.
@@ -63,10 +63,10 @@ pub enum Want {
 /// The kind of a request. The two booleans are always true, and exist because released versions send them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Wanted {
+pub enum RequestKind {
     /// A request for the heart process.
-    Ask(Ask),
-    Want(Want),
+    Ask(ClusterRequest),
+    Want(HandsRequest),
     /// The configurations of all nodes.
     Compare(bool),
     /// A status, with the last decisions about each group.
@@ -75,29 +75,29 @@ pub enum Wanted {
 
 /// The main part of a response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reply {
+pub struct ControlReply {
     /// The age of the answer. It is above zero if the heart process is slow and this is its last known status.
     pub age_ms: u64,
-    pub answer: Answer,
+    pub answer: ClusterResponse,
 }
 
 /// A complete response: the reply, and the data that the hands process adds for the kind of request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Told {
+pub struct ControlResponse {
     #[serde(flatten)]
-    pub reply: Reply,
+    pub reply: ControlReply,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub protection: Option<Protection>,
+    pub protection: Option<KeySummary>,
     #[serde(flatten)]
-    pub found: Found,
+    pub found: NodeFindings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub compared: Option<Compared>,
+    pub compared: Option<ConfigComparison>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub decisions: Option<Vec<OfGroup>>,
+    pub decisions: Option<Vec<GroupDecisions>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub history: Option<BTreeMap<NodeName, StoryOf>>,
+    pub history: Option<BTreeMap<NodeName, NodeHistory>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub notified: Option<Vec<Delivered>>,
+    pub notified: Option<Vec<DeliveryReport>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probes: Option<Vec<ProbedAddress>>,
     /// Present if requested. Older daemons omit it until they have simulated it.
@@ -108,7 +108,8 @@ pub struct Told {
     pub no_level: Option<String>,
     /// Sent with the decisions: maps each name, address or service that identifies a group to the group's key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub called: BTreeMap<String, String>,
+    #[serde(rename = "called")]
+    pub group_aliases: BTreeMap<String, String>,
     /// Sent with the decisions: the configured name of each group, by key.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<String, String>,
@@ -120,14 +121,14 @@ pub struct Told {
     pub version: Option<String>,
     /// Sent with a status: the fence devices for the peers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub fences: Vec<Fencing>,
+    pub fences: Vec<FenceDeviceStatus>,
     /// Sent by a witness machine, together with a refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub witnessing: Option<Vec<Witnessing>>,
+    pub witnessing: Option<Vec<WitnessedPairStatus>>,
 }
 
 /// Resolves a user's name for a group to its key. A key or an unknown name is returned unchanged.
-pub fn meant(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
+pub fn resolve_group(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
     if keys.contains(&word) {
         return word.to_owned();
     }
@@ -135,12 +136,12 @@ pub fn meant(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> St
     known.map_or_else(|| word.to_owned(), String::clone)
 }
 
-impl Told {
+impl ControlResponse {
     /// Creates a response without additional data.
-    pub fn alone(reply: Reply) -> Told {
+    pub fn from_reply(reply: ControlReply) -> ControlResponse {
         let (protection, found, compared, decisions, level) = Default::default();
         let (history, notified, called, names, version) = Default::default();
-        Told {
+        ControlResponse {
             reply,
             no_level: None,
             services: BTreeMap::new(),
@@ -154,7 +155,7 @@ impl Told {
             history,
             notified,
             level,
-            called,
+            group_aliases: called,
             names,
             version,
         }
@@ -164,37 +165,38 @@ impl Told {
 /// The configuration lines of one node, or the reason why they are unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum OfNode {
+pub enum NodeConfigLines {
     Lines(Vec<String>),
     Unknown { why: String },
 }
 
 /// The configurations of all nodes. `me` is the responding node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compared {
+pub struct ConfigComparison {
     pub me: NodeName,
-    pub nodes: BTreeMap<NodeName, OfNode>,
+    pub nodes: BTreeMap<NodeName, NodeConfigLines>,
 }
 
 /// The history of one node, or the reason why it is unavailable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum StoryOf {
-    Told {
+pub enum NodeHistory {
+    #[serde(rename = "told")]
+    Received {
         /// How far that node's clock is ahead of the local one.
         ahead_ms: i64,
-        entries: Vec<Entry>,
+        entries: Vec<HistoryEntry>,
     },
     Unknown {
         why: String,
     },
 }
 
-impl StoryOf {
+impl NodeHistory {
     /// Wraps a history that was received at local time `at_ms`.
-    pub fn of(story: Story, at_ms: u64) -> StoryOf {
+    pub fn of(story: HistoryExcerpt, at_ms: u64) -> NodeHistory {
         let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-        StoryOf::Told { ahead_ms: ms(story.now_ms).saturating_sub(ms(at_ms)), entries: story.entries }
+        NodeHistory::Received { ahead_ms: ms(story.now_ms).saturating_sub(ms(at_ms)), entries: story.entries }
     }
 }
 
@@ -202,11 +204,11 @@ impl StoryOf {
 ///
 /// # Errors
 /// Returns the refusal to send if the line is not a valid request.
-pub fn understand(line: &[u8]) -> Result<Question, Reply> {
+pub fn parse_request(line: &[u8]) -> Result<ControlRequest, ControlReply> {
     serde_json::from_slice(line).map_err(|error| refused(format!("{NOT_UNDERSTOOD}: {error}")))
 }
 
 /// Creates a refusal that does not come from the heart process.
-pub fn refused(why: String) -> Reply {
-    Reply { age_ms: 0, answer: Answer::Refused { why } }
+pub fn refused(why: String) -> ControlReply {
+    ControlReply { age_ms: 0, answer: ClusterResponse::Refused { why } }
 }

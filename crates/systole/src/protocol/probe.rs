@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_core::NodeName;
-use systole_core::readiness::service::Results;
+use systole_core::readiness::service::ServiceResults;
 
 /// One service address that has answered a peer before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum ProbeMessage {
     /// From the active node: the ports to probe.
     Ports { ip: IpAddr, run: u64, ports: BTreeSet<u16> },
     /// From a standby. `neighbour` is a host that answers it while the address does not.
-    Results { ip: IpAddr, run: u64, results: Results, neighbour: Option<IpAddr> },
+    Results { ip: IpAddr, run: u64, results: ServiceResults, neighbour: Option<IpAddr> },
 }
 
 impl ProbeMessage {

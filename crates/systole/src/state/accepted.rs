@@ -1,9 +1,9 @@
 //! Saves the last valid configuration, as a fallback for the operator and the next daemon. Only root may read the copy
 //! of authkeys, and of an ha.cf with fence lines.
 
-use super::{Directory, Found, SaveError, Store, Writer};
+use super::{DiskDirectory, FileContent, SaveError, StateStore, WriterProcess};
 use std::path::{Path, PathBuf};
-use systole_config::{SourceFile, Sources, fence, plain_text};
+use systole_config::{ConfigSources, SourceFile, fence, plain_text};
 
 const AUTHKEYS: &str = "authkeys";
 /// The file with the machine id of the host that saved the copies, to detect a cloned disk.
@@ -18,7 +18,7 @@ pub fn directory(state_dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// Fails if a file cannot be written. The node can run without the copies.
-pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), SaveError> {
+pub fn save(state_dir: &Path, files: &ConfigSources) -> Result<(), SaveError> {
     // Write the machine id last, so that it never vouches for another host's files.
     let machine = machine().unwrap_or_default();
     let all = [("ha.cf", &files.ha_cf), ("haresources", &files.haresources), (AUTHKEYS, &files.authkeys)];
@@ -29,17 +29,17 @@ pub fn keep(state_dir: &Path, files: &Sources) -> Result<(), SaveError> {
 /// Saves only authkeys, after a key reload.
 ///
 /// # Errors
-/// As [`keep`].
-pub fn keep_keys(state_dir: &Path, file: &SourceFile) -> Result<(), SaveError> {
+/// As [`save`].
+pub fn save_keys(state_dir: &Path, file: &SourceFile) -> Result<(), SaveError> {
     put(state_dir, AUTHKEYS, &file.text)
 }
 
 fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
     let directory = directory(state_dir);
     let secret = name == AUTHKEYS || fence::has_lines(&plain_text(text).unwrap_or_default());
-    let place = if secret { Directory::of_secrets(&directory) } else { Directory::new(&directory) };
-    let store = Store::new(place, Writer::Heart);
-    if matches!(store.read(name), Found::Bytes(kept) if kept == *text) {
+    let place = if secret { DiskDirectory::of_secrets(&directory) } else { DiskDirectory::new(&directory) };
+    let store = StateStore::new(place, WriterProcess::Heart);
+    if matches!(store.read(name), FileContent::Bytes(kept) if kept == *text) {
         return Ok(());
     }
     store.replace(name, text).map_err(|error| SaveError::Configuration(directory.join(name), error))
@@ -47,10 +47,10 @@ fn put(state_dir: &Path, name: &str, text: &[u8]) -> Result<(), SaveError> {
 
 /// Returns a saved file, or `None` if it is missing or was saved by another host.
 pub fn text(state_dir: &Path, name: &str) -> Option<Vec<u8>> {
-    let store = Store::new(Directory::new(&directory(state_dir)), Writer::Heart);
+    let store = StateStore::new(DiskDirectory::new(&directory(state_dir)), WriterProcess::Heart);
     let read = |name| match store.read(name) {
-        Found::Bytes(text) => Some(text),
-        Found::Absent | Found::Unreadable(_) => None,
+        FileContent::Bytes(text) => Some(text),
+        FileContent::Absent | FileContent::Unreadable(_) => None,
     };
     let elsewhere =
         read(MACHINE).filter(|id| !id.is_empty()).is_some_and(|id| machine().is_some_and(|here| here.as_bytes() != id));
@@ -69,11 +69,11 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::MetadataExt;
 
-    fn files(ha_cf: &str) -> Sources {
+    fn files(ha_cf: &str) -> ConfigSources {
         let file = |name: &str, text: &str| {
             Ok(SourceFile { path: name.into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 })
         };
-        Sources {
+        ConfigSources {
             ha_cf: file("ha.cf", ha_cf),
             haresources: file("haresources", "alpha 192.0.2.1\n"),
             authkeys: file("authkeys", "auth 1\n1 sha1 secret\n"),
@@ -84,17 +84,17 @@ mod tests {
     fn the_newest_accepted_files_lie_there_and_a_full_place_is_told() {
         let root = tempfile::tempdir().unwrap();
         for text in ["keepalive 2\n", "keepalive 1\n"] {
-            keep(root.path(), &files(text)).unwrap();
+            save(root.path(), &files(text)).unwrap();
             assert_eq!(fs::read_to_string(directory(root.path()).join("ha.cf")).unwrap(), text);
         }
         let facts = |name: &str| fs::metadata(directory(root.path()).join(name)).unwrap();
         assert_eq!(facts(AUTHKEYS).mode() & 0o777, 0o600);
         let written = facts("haresources").modified().unwrap();
-        keep(root.path(), &files("keepalive 1\n")).unwrap();
+        save(root.path(), &files("keepalive 1\n")).unwrap();
         assert_eq!(facts("haresources").modified().unwrap(), written);
         fs::write(root.path().join("file"), "").unwrap();
         assert!(
-            keep(&root.path().join("file"), &files(""))
+            save(&root.path().join("file"), &files(""))
                 .unwrap_err()
                 .to_string()
                 .contains("Cannot save the last valid configuration")
@@ -105,7 +105,7 @@ mod tests {
     fn what_another_machine_accepted_says_nothing_here() {
         let root = tempfile::tempdir().unwrap();
         assert_eq!(text(root.path(), "ha.cf"), None);
-        keep(root.path(), &files("keepalive 1\n")).unwrap();
+        save(root.path(), &files("keepalive 1\n")).unwrap();
         assert_eq!(text(root.path(), "ha.cf").unwrap(), b"keepalive 1\n");
         if machine().is_some() {
             fs::write(directory(root.path()).join(MACHINE), "0123").unwrap();

@@ -1,7 +1,7 @@
 //! The file `addresses`: what the host names of ha.cf last resolved to.
 //! See hands/host_names.rs for the writer.
 
-use super::{Directory, Found, Store, Writer, rights};
+use super::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -12,15 +12,15 @@ const FILE: &str = "addresses";
 /// The addresses by host name.
 pub type HostAddresses = BTreeMap<String, Vec<IpAddr>>;
 
-fn store(state_dir: &Path) -> Store<Directory> {
-    Store::new(Directory::new(state_dir), Writer::Hands)
+fn store(state_dir: &Path) -> StateStore<DiskDirectory> {
+    StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands)
 }
 
 /// Reads the addresses. A missing or damaged file counts as empty.
 pub fn read(state_dir: &Path) -> HostAddresses {
     match store(state_dir).read(FILE) {
-        Found::Bytes(bytes) => rights::parse(&bytes).unwrap_or_default(),
-        Found::Absent | Found::Unreadable(_) => HostAddresses::new(),
+        FileContent::Bytes(bytes) => rights::parse(&bytes).unwrap_or_default(),
+        FileContent::Absent | FileContent::Unreadable(_) => HostAddresses::new(),
     }
 }
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 pub const LENGTH_MAX: u64 = 256 * 1024;
 
 /// One directory. Names are plain file names in it; every error is the file system's.
-pub trait Disk {
+pub trait StateDisk {
     /// A file that is being written.
     type File;
     /// Reads a whole file. Fails if it exceeds [`LENGTH_MAX`] or is not a regular file.
@@ -38,7 +38,7 @@ pub trait Disk {
 
 /// A real directory, always reached by its path: an operator may move it away and make a new one.
 #[derive(Debug, Clone)]
-pub struct Directory {
+pub struct DiskDirectory {
     path: PathBuf,
     /// The mode of new files. `owner` is their user and group.
     mode: u32,
@@ -47,30 +47,30 @@ pub struct Directory {
     durable: bool,
 }
 
-impl Directory {
+impl DiskDirectory {
     /// Returns a directory with durable writes and world-readable files.
-    pub fn new(path: &Path) -> Directory {
-        Directory { path: path.to_owned(), mode: 0o644, owner: None, durable: true }
+    pub fn new(path: &Path) -> DiskDirectory {
+        DiskDirectory { path: path.to_owned(), mode: 0o644, owner: None, durable: true }
     }
 
     /// Returns a directory whose new files only their owner can read.
-    pub fn of_secrets(path: &Path) -> Directory {
-        Directory { mode: 0o600, ..Directory::new(path) }
+    pub fn of_secrets(path: &Path) -> DiskDirectory {
+        DiskDirectory { mode: 0o600, ..DiskDirectory::new(path) }
     }
 
     /// Returns a run directory. Writes are not synced, because a boot empties it. Files are private, because
     /// haresources lines may contain secrets.
-    pub fn until_boot(path: &Path) -> Directory {
-        Directory { durable: false, ..Directory::of_secrets(path) }
+    pub fn until_boot(path: &Path) -> DiskDirectory {
+        DiskDirectory { durable: false, ..DiskDirectory::of_secrets(path) }
     }
 
     /// Sets the user, group and exact mode of new files.
-    pub fn owned_by(self, user: u32, group: u32, mode: u32) -> Directory {
-        Directory { mode, owner: Some((user, group)), ..self }
+    pub fn owned_by(self, user: u32, group: u32, mode: u32) -> DiskDirectory {
+        DiskDirectory { mode, owner: Some((user, group)), ..self }
     }
 }
 
-impl Disk for Directory {
+impl StateDisk for DiskDirectory {
     type File = File;
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {

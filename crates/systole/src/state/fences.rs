@@ -1,27 +1,27 @@
 //! The file `fences`: the last result of `systole fence test` for each device.
 
-use super::{Directory, Found, Store, Writer, rights};
+use super::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use systole_core::readiness::SwitchTest;
+use systole_core::readiness::FenceTestResult;
 
 /// The file name.
 pub const FENCES: &str = "fences";
 
 /// The results by the fingerprint of the device.
-pub type SwitchTests = BTreeMap<String, SwitchTest>;
+pub type FenceTestResults = BTreeMap<String, FenceTestResult>;
 
-fn store(state_dir: &Path) -> Store<Directory> {
-    Store::new(Directory::new(state_dir), Writer::Command)
+fn store(state_dir: &Path) -> StateStore<DiskDirectory> {
+    StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Command)
 }
 
 /// `None` if the file cannot be read or is damaged, so that a reader can keep what it knew.
-pub fn read(state_dir: &Path) -> Option<SwitchTests> {
+pub fn read(state_dir: &Path) -> Option<FenceTestResults> {
     match store(state_dir).read(FENCES) {
-        Found::Absent => Some(SwitchTests::new()),
-        Found::Bytes(bytes) => rights::parse(&bytes),
-        Found::Unreadable(_) => None,
+        FileContent::Absent => Some(FenceTestResults::new()),
+        FileContent::Bytes(bytes) => rights::parse(&bytes),
+        FileContent::Unreadable(_) => None,
     }
 }
 
@@ -29,7 +29,7 @@ pub fn read(state_dir: &Path) -> Option<SwitchTests> {
 ///
 /// # Errors
 /// Fails if the file cannot be written.
-pub fn record(state_dir: &Path, fingerprint: String, result: SwitchTest) -> io::Result<()> {
+pub fn record(state_dir: &Path, fingerprint: String, result: FenceTestResult) -> io::Result<()> {
     let mut all = read(state_dir).unwrap_or_default();
     all.remove(&refusal_key(&fingerprint));
     all.insert(fingerprint, result);
@@ -37,8 +37,8 @@ pub fn record(state_dir: &Path, fingerprint: String, result: SwitchTest) -> io::
 }
 
 /// Why that device did not switch when the daemon last needed it.
-pub fn refusal(all: &SwitchTests, fingerprint: &str) -> Option<String> {
-    if let SwitchTest::Failed(why) = all.get(&refusal_key(fingerprint))? { Some(why.clone()) } else { None }
+pub fn refusal(all: &FenceTestResults, fingerprint: &str) -> Option<String> {
+    if let FenceTestResult::Failed(why) = all.get(&refusal_key(fingerprint))? { Some(why.clone()) } else { None }
 }
 
 /// Records a refusal, or its end. It is kept apart from a failed test, because the daemon goes on trying such a device.
@@ -47,8 +47,8 @@ pub fn refusal(all: &SwitchTests, fingerprint: &str) -> Option<String> {
 /// Fails if the file cannot be written.
 pub fn record_refusal(state_dir: &Path, fingerprint: &str, why: Option<String>) -> io::Result<()> {
     let mut all = read(state_dir).unwrap_or_default();
-    all.insert(refusal_key(fingerprint), why.map_or(SwitchTest::Never, SwitchTest::Failed));
-    Store::new(Directory::new(state_dir), Writer::Hands).replace(FENCES, rights::text(&all).as_bytes())
+    all.insert(refusal_key(fingerprint), why.map_or(FenceTestResult::Never, FenceTestResult::Failed));
+    StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands).replace(FENCES, rights::text(&all).as_bytes())
 }
 
 fn refusal_key(fingerprint: &str) -> String {

@@ -9,7 +9,7 @@ const GENERATION_MAX: u64 = u64::MAX >> 1;
 
 /// Generation and identity of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Life {
+pub struct StoredIdentity {
     pub uuid: Uuid,
     pub generation: Generation,
 }
@@ -30,24 +30,24 @@ pub fn uuid(bytes: &[u8]) -> Option<Uuid> {
 }
 
 /// Content of `life`: one line of identity, generation and checksum.
-pub fn life_text(life: &Life) -> String {
-    sealed(&format!("{} {}", life.uuid, life.generation.0))
+pub fn life_text(life: &StoredIdentity) -> String {
+    with_checksum(&format!("{} {}", life.uuid, life.generation.0))
 }
 
 /// Reads `life`.
-pub fn life(bytes: &[u8]) -> Option<Life> {
-    let (uuid, generation) = unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?.split_once(' ')?;
+pub fn life(bytes: &[u8]) -> Option<StoredIdentity> {
+    let (uuid, generation) = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?.split_once(' ')?;
     let digits = u128::from_str_radix(&uuid.replace('-', ""), 16).ok()?;
-    Some(Life { uuid: self::uuid(&digits.to_be_bytes())?, generation: number(generation)? })
+    Some(StoredIdentity { uuid: self::uuid(&digits.to_be_bytes())?, generation: number(generation)? })
 }
 
 /// Appends the checksum and a newline.
-pub fn sealed(text: &str) -> String {
+pub fn with_checksum(text: &str) -> String {
     format!("{text} {:08x}\n", checksum(text.as_bytes()))
 }
 
 /// Returns a line without its checksum, if that is correct.
-pub fn unsealed(line: &str) -> Option<&str> {
+pub fn verify_checksum(line: &str) -> Option<&str> {
     let (text, seal) = line.rsplit_once(' ')?;
     (format!("{:08x}", checksum(text.as_bytes())) == seal).then_some(text)
 }

@@ -1,19 +1,19 @@
 //! Updates the state files of a running node, and restores any that were deleted or rolled back.
 
-use super::forms::{self, Life};
-use super::load::look;
-use super::{Disk, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, peers::Peers};
+use super::forms::{self, StoredIdentity};
+use super::load::read_parsed;
+use super::{GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, peers, peers::StoredPeers};
 use std::io;
 use systole_core::{Generation, NodeName, Uuid};
 
 /// The state that must survive a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Kept {
+pub struct PersistentState {
     pub uuid: Uuid,
     /// The current generation.
     pub generation: Generation,
     /// The peers' sequence numbers received by this incarnation.
-    pub peers: Peers,
+    pub peers: StoredPeers,
 }
 
 /// Writes the files that are out of date, and returns their names. Stored numbers never decrease. Stored peers that are
@@ -21,21 +21,25 @@ pub struct Kept {
 ///
 /// # Errors
 /// Returns the first failure, after trying all files.
-pub fn keep<D: Disk>(store: &Store<D>, kept: &Kept, nodes: &[NodeName]) -> Result<Vec<&'static str>, SaveError> {
+pub fn save<D: StateDisk>(
+    store: &StateStore<D>,
+    kept: &PersistentState,
+    nodes: &[NodeName],
+) -> Result<Vec<&'static str>, SaveError> {
     let mut written = Vec::new();
-    let generation = keep_generation(store, kept.generation, &mut written)
+    let generation = save_generation(store, kept.generation, &mut written)
         .map_err(|error| SaveError::Generation(kept.generation.0, error));
-    let life = keep_life(store, kept, &mut written).map_err(SaveError::Identity);
-    let peers = keep_peers(store, &kept.peers, nodes, &mut written).map_err(SaveError::Peers);
+    let life = save_identity(store, kept, &mut written).map_err(SaveError::Identity);
+    let peers = save_peers(store, &kept.peers, nodes, &mut written).map_err(SaveError::Peers);
     generation.and(life).and(peers).map(|()| written)
 }
 
-fn keep_generation<D: Disk>(
-    store: &Store<D>,
+fn save_generation<D: StateDisk>(
+    store: &StateStore<D>,
     generation: Generation,
     written: &mut Vec<&'static str>,
 ) -> io::Result<()> {
-    if look(store, GENERATION, forms::generation).value >= Some(generation) {
+    if read_parsed(store, GENERATION, forms::generation).value >= Some(generation) {
         return Ok(());
     }
     store.replace(GENERATION, forms::generation_text(generation).as_bytes())?;
@@ -45,8 +49,12 @@ fn keep_generation<D: Disk>(
 
 /// Saves the identity. If only `hb_uuid` is missing it is not restored, because an operator may want a new UUID at the
 /// next start.
-fn keep_life<D: Disk>(store: &Store<D>, kept: &Kept, written: &mut Vec<&'static str>) -> io::Result<()> {
-    let (life, uuid) = (look(store, LIFE, forms::life), look(store, UUID, forms::uuid));
+fn save_identity<D: StateDisk>(
+    store: &StateStore<D>,
+    kept: &PersistentState,
+    written: &mut Vec<&'static str>,
+) -> io::Result<()> {
+    let (life, uuid) = (read_parsed(store, LIFE, forms::life), read_parsed(store, UUID, forms::uuid));
     if uuid.damage.is_some() || (uuid.value.is_none() && life.value.is_none()) {
         store.replace(UUID, &kept.uuid.0)?;
         written.push(UUID);
@@ -54,15 +62,15 @@ fn keep_life<D: Disk>(store: &Store<D>, kept: &Kept, written: &mut Vec<&'static 
     let there = life.value.filter(|life| life.uuid == kept.uuid && life.generation >= kept.generation);
     if there.is_none() {
         let generation = life.value.map_or(kept.generation, |life| life.generation.max(kept.generation));
-        store.replace(LIFE, forms::life_text(&Life { uuid: kept.uuid, generation }).as_bytes())?;
+        store.replace(LIFE, forms::life_text(&StoredIdentity { uuid: kept.uuid, generation }).as_bytes())?;
         written.push(LIFE);
     }
     Ok(())
 }
 
-fn keep_peers<D: Disk>(
-    store: &Store<D>,
-    heard: &Peers,
+fn save_peers<D: StateDisk>(
+    store: &StateStore<D>,
+    heard: &StoredPeers,
     nodes: &[NodeName],
     written: &mut Vec<&'static str>,
 ) -> io::Result<()> {

@@ -1,29 +1,33 @@
 //! Loads the state at start-up, recovers from damaged files, and saves the new generation. No disk error keeps a node
 //! from starting.
 
-use super::forms::{self, Life};
-use super::{Disk, Found, GENERATION, LIFE, PEERS, SaveError, Store, UUID, peers, rights, rule};
+use super::forms::{self, StoredIdentity};
+use super::{FileContent, GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, peers, rights, rule};
 use std::path::Path;
-use systole_core::{Agreed, Generation, Identity, Uuid};
+use systole_core::{Generation, NodeIdentity, QuorumRecord, Uuid};
 
 /// Two random UUIDs differ in about 64 bits. A difference this small means that one is a damaged copy of the other.
 const DAMAGED_BITS_MAX: u32 = 8;
 
 /// A parsed file: its value, or its damage, or neither if it is missing.
-pub(super) struct Look<T> {
+pub(super) struct ParsedFile<T> {
     pub value: Option<T>,
     pub damage: Option<String>,
 }
 
 /// Reads and parses a file.
-pub(super) fn look<D: Disk, T>(store: &Store<D>, name: &str, parse: fn(&[u8]) -> Option<T>) -> Look<T> {
+pub(super) fn read_parsed<D: StateDisk, T>(
+    store: &StateStore<D>,
+    name: &str,
+    parse: fn(&[u8]) -> Option<T>,
+) -> ParsedFile<T> {
     match store.read(name) {
-        Found::Absent => Look { value: None, damage: None },
-        Found::Unreadable(error) => Look { value: None, damage: Some(error.to_string()) },
-        Found::Bytes(bytes) => {
+        FileContent::Absent => ParsedFile { value: None, damage: None },
+        FileContent::Unreadable(error) => ParsedFile { value: None, damage: Some(error.to_string()) },
+        FileContent::Bytes(bytes) => {
             let value = parse(&bytes);
             let damage = value.is_none().then(|| format!("{} bytes of invalid content", bytes.len()));
-            Look { value, damage }
+            ParsedFile { value, damage }
         }
     }
 }
@@ -33,26 +37,26 @@ pub(super) fn look<D: Disk, T>(store: &Store<D>, name: &str, parse: fn(&[u8]) ->
 ///
 /// # Errors
 /// Fails only if `fresh` fails.
-pub fn load<D: Disk>(
-    store: &Store<D>,
+pub fn load<D: StateDisk>(
+    store: &StateStore<D>,
     place: &Path,
     now_s: u64,
     fresh: impl FnOnce() -> std::io::Result<Uuid>,
-) -> std::io::Result<(Identity, Vec<String>)> {
+) -> std::io::Result<(NodeIdentity, Vec<String>)> {
     let mut warnings = Warnings { place, said: Vec::new() };
-    let life = look(store, LIFE, forms::life);
-    let number = look(store, GENERATION, forms::generation);
+    let life = read_parsed(store, LIFE, forms::life);
+    let number = read_parsed(store, GENERATION, forms::generation);
     let (found, damage) = peers::load(store);
-    let agreed = look(store, rule::RULE, rule::parse);
+    let agreed = read_parsed(store, rule::RULE, rule::parse);
     // If the peers are stored but no quorum rule is, this node has never agreed to one.
     let never = agreed.damage.is_none() && !found.is_empty();
-    let records = look(store, rights::RIGHTS, rights::records);
-    let identity = Identity {
+    let records = read_parsed(store, rights::RIGHTS, rights::records);
+    let identity = NodeIdentity {
         rights: records.value.unwrap_or_default(),
-        agreed: agreed.value.unwrap_or(if never { Agreed::default() } else { Agreed::UNKNOWN }),
+        agreed: agreed.value.unwrap_or(if never { QuorumRecord::default() } else { QuorumRecord::UNKNOWN }),
         uuid: known_uuid(store, life.value.as_ref(), &mut warnings).map_or_else(fresh, Ok)?,
         generation: next_generation(number.value, life.value.map(|life| life.generation), now_s),
-        chance: 0,
+        sequence_seed: 0,
         known: found.iter().map(|(node, heard)| (node.clone(), heard.life, heard.number)).collect(),
         unstopped: found.iter().map(|(node, heard)| (node.clone(), heard.unstopped.clone())).collect(),
     };
@@ -82,9 +86,13 @@ fn next_generation(kept: Option<Generation>, copy: Option<Generation>, now_s: u6
 
 /// Returns the stored UUID, or its backup if it is damaged. A deleted UUID is not restored, because that is how
 /// operators give a cloned host a new one.
-fn known_uuid<D: Disk>(store: &Store<D>, life: Option<&Life>, warnings: &mut Warnings) -> Option<Uuid> {
+fn known_uuid<D: StateDisk>(
+    store: &StateStore<D>,
+    life: Option<&StoredIdentity>,
+    warnings: &mut Warnings,
+) -> Option<Uuid> {
     let copy = life.map(|life| life.uuid);
-    let found = look(store, UUID, forms::uuid);
+    let found = read_parsed(store, UUID, forms::uuid);
     let damage = match (found.value, copy) {
         (Some(uuid), Some(copy)) if uuid != copy && differing_bits(uuid, copy) <= DAMAGED_BITS_MAX => {
             Some(format!("the file differs by a few bits from its backup copy in the state file `{LIFE}`"))
@@ -103,12 +111,12 @@ fn differing_bits(one: Uuid, other: Uuid) -> u32 {
 }
 
 /// Saves the identity. The backup is written only after `hb_uuid` has been.
-fn write<D: Disk>(store: &Store<D>, identity: &Identity, peers: Option<String>) -> Result<(), SaveError> {
+fn write<D: StateDisk>(store: &StateStore<D>, identity: &NodeIdentity, peers: Option<String>) -> Result<(), SaveError> {
     let named = |name: &'static str| move |error: std::io::Error| SaveError::File(name, error);
-    let life = Life { uuid: identity.uuid, generation: identity.generation };
+    let life = StoredIdentity { uuid: identity.uuid, generation: identity.generation };
     let number =
         store.replace(GENERATION, forms::generation_text(life.generation).as_bytes()).map_err(named(GENERATION));
-    let uuid = match look(store, UUID, forms::uuid).value {
+    let uuid = match read_parsed(store, UUID, forms::uuid).value {
         Some(kept) if kept == life.uuid => Ok(()),
         _ => store.replace(UUID, &life.uuid.0).map_err(named(UUID)),
     };
@@ -124,7 +132,7 @@ struct Warnings<'a> {
 }
 
 impl Warnings<'_> {
-    fn damaged<D: Disk>(&mut self, store: &Store<D>, name: &str, damage: Option<String>, instead: &str) {
+    fn damaged<D: StateDisk>(&mut self, store: &StateStore<D>, name: &str, damage: Option<String>, instead: &str) {
         let Some(damage) = damage else { return };
         let aside = match store.set_aside(name) {
             Ok(aside) => format!("was saved as {aside}"),

@@ -1,17 +1,17 @@
 //! A simulated disk for crash tests. After a power failure, unsynced data may be present, absent or torn, independently
 //! for each name. Calls are counted, so that a fault can be injected at each.
 
-use super::Disk;
+use super::StateDisk;
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
 /// The content of each file on disk.
-pub type Medium = BTreeMap<String, Vec<u8>>;
+pub type DiskImage = BTreeMap<String, Vec<u8>>;
 
 /// The fault to inject. Calls are numbered from 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trouble {
+pub enum InjectedFault {
     Nothing,
     /// The power fails before this call.
     PowerCut(usize),
@@ -24,7 +24,7 @@ pub enum Trouble {
 }
 
 #[derive(Debug, Clone)]
-struct File {
+struct ModelFile {
     content: Vec<u8>,
     /// True if the content has not been synced.
     dirty: bool,
@@ -34,7 +34,7 @@ struct File {
 
 /// A change to one directory entry.
 #[derive(Debug, Clone)]
-struct Change {
+struct EntryChange {
     name: String,
     file: Option<usize>,
     synced: bool,
@@ -43,30 +43,30 @@ struct Change {
 }
 
 #[derive(Debug, Clone)]
-struct State {
-    files: Vec<File>,
+struct ModelState {
+    files: Vec<ModelFile>,
     names: BTreeMap<String, usize>,
-    changes: Vec<Change>,
+    changes: Vec<EntryChange>,
     calls: usize,
 }
 
 /// The disk as the program sees it, from a start or a power cut on.
 #[derive(Debug)]
-pub struct Model {
-    before: Medium,
-    trouble: Trouble,
+pub struct DiskModel {
+    before: DiskImage,
+    trouble: InjectedFault,
     /// Turns file syncs into no-ops, to verify that the tests can detect damage.
     pub sync_is_nothing: bool,
-    state: RefCell<State>,
+    state: RefCell<ModelState>,
 }
 
-impl Model {
-    pub fn new(medium: &Medium, trouble: Trouble) -> Model {
-        let file = |content: &Vec<u8>| File { content: content.clone(), dirty: false, lying: false };
+impl DiskModel {
+    pub fn new(medium: &DiskImage, trouble: InjectedFault) -> DiskModel {
+        let file = |content: &Vec<u8>| ModelFile { content: content.clone(), dirty: false, lying: false };
         let files = medium.values().map(file).collect();
         let names = medium.keys().cloned().zip(0..).collect();
-        let state = RefCell::new(State { files, names, changes: Vec::new(), calls: 0 });
-        Model { before: medium.clone(), trouble, sync_is_nothing: false, state }
+        let state = RefCell::new(ModelState { files, names, changes: Vec::new(), calls: 0 });
+        DiskModel { before: medium.clone(), trouble, sync_is_nothing: false, state }
     }
 
     /// Calls so far.
@@ -75,7 +75,7 @@ impl Model {
     }
 
     /// Returns every possible disk content after a power failure at this point.
-    pub fn after_power_cut(&self) -> Vec<Medium> {
+    pub fn after_power_cut(&self) -> Vec<DiskImage> {
         let state = self.state.borrow();
         let open: Vec<usize> = (0..state.changes.len()).filter(|i| !state.changes[*i].synced).collect();
         let mut all = std::collections::BTreeSet::new();
@@ -88,10 +88,10 @@ impl Model {
                     None => drop(names.remove(change.name.as_str())),
                 }
             }
-            let mut media = vec![Medium::new()];
+            let mut media = vec![DiskImage::new()];
             for (name, file) in names {
                 let contents = state.files[file].may_hold();
-                let with = |medium: Medium| {
+                let with = |medium: DiskImage| {
                     contents.clone().into_iter().map(move |content| {
                         let mut medium = medium.clone();
                         medium.insert(name.to_owned(), content);
@@ -106,20 +106,20 @@ impl Model {
     }
 
     /// Returns the content without a power failure.
-    pub fn content(&self) -> Medium {
+    pub fn content(&self) -> DiskImage {
         let state = self.state.borrow();
         state.names.iter().map(|(name, file)| (name.clone(), state.files[*file].content.clone())).collect()
     }
 
-    fn call(&self, needs_room: bool) -> io::Result<RefMut<'_, State>> {
+    fn call(&self, needs_room: bool) -> io::Result<RefMut<'_, ModelState>> {
         let mut state = self.state.borrow_mut();
         let call = state.calls;
         state.calls += 1;
         let error = match self.trouble {
-            Trouble::PowerCut(at) if call >= at => Some(ErrorKind::Other),
-            Trouble::Once(at, cut) if call == at || call >= cut => Some(ErrorKind::Other),
-            Trouble::Dead(at) if call >= at => Some(ErrorKind::Other),
-            Trouble::Full if needs_room => Some(ErrorKind::StorageFull),
+            InjectedFault::PowerCut(at) if call >= at => Some(ErrorKind::Other),
+            InjectedFault::Once(at, cut) if call == at || call >= cut => Some(ErrorKind::Other),
+            InjectedFault::Dead(at) if call >= at => Some(ErrorKind::Other),
+            InjectedFault::Full if needs_room => Some(ErrorKind::StorageFull),
             _ => None,
         };
         error.map_or(Ok(state), |kind| Err(kind.into()))
@@ -127,11 +127,11 @@ impl Model {
 
     fn powered(&self) -> bool {
         let calls = self.state.borrow().calls;
-        !matches!(self.trouble, Trouble::PowerCut(at) | Trouble::Once(_, at) if calls > at)
+        !matches!(self.trouble, InjectedFault::PowerCut(at) | InjectedFault::Once(_, at) if calls > at)
     }
 }
 
-impl File {
+impl ModelFile {
     /// Returns the possible contents after a power failure: garbage, or torn at any byte in three ways.
     fn may_hold(&self) -> Vec<Vec<u8>> {
         let (whole, length) = (&self.content, self.content.len());
@@ -150,13 +150,13 @@ impl File {
     }
 }
 
-impl State {
+impl ModelState {
     fn change(&mut self, name: &str, file: Option<usize>) {
         match file {
             Some(file) => drop(self.names.insert(name.into(), file)),
             None => drop(self.names.remove(name)),
         }
-        self.changes.push(Change { name: name.into(), file, synced: false, lost_sight: false });
+        self.changes.push(EntryChange { name: name.into(), file, synced: false, lost_sight: false });
     }
 
     fn file(&self, name: &str) -> io::Result<usize> {
@@ -164,7 +164,7 @@ impl State {
     }
 }
 
-impl Disk for &Model {
+impl StateDisk for &DiskModel {
     type File = usize;
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
@@ -177,7 +177,7 @@ impl Disk for &Model {
         if state.names.contains_key(name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
-        state.files.push(File { content: Vec::new(), dirty: false, lying: false });
+        state.files.push(ModelFile { content: Vec::new(), dirty: false, lying: false });
         let file = state.files.len() - 1;
         state.change(name, Some(file));
         Ok(file)
@@ -237,7 +237,7 @@ impl Disk for &Model {
     }
 
     fn has_room(&self) -> io::Result<()> {
-        if self.trouble == Trouble::Full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
+        if self.trouble == InjectedFault::Full { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     fn sync_directory(&self) -> io::Result<()> {

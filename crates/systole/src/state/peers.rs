@@ -2,43 +2,43 @@
 //! groups that the peer failed to stop, so that they are not taken over when it falls silent. Each line has a checksum,
 //! because a number that is too high would lock the peer out.
 
-use super::forms::{sealed, unsealed};
-use super::{Disk, Found, PEERS, Store};
+use super::forms::{verify_checksum, with_checksum};
+use super::{FileContent, PEERS, StateDisk, StateStore};
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::{Generation, GroupId, NodeName, Sequence};
 
 /// The stored state of each peer.
-pub type Peers = BTreeMap<NodeName, Heard>;
+pub type StoredPeers = BTreeMap<NodeName, StoredPeer>;
 
 /// A peer's last generation and sequence number, and the groups that it had failed to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Heard {
+pub struct StoredPeer {
     pub life: Generation,
     pub number: Sequence,
     pub unstopped: BTreeSet<GroupId>,
 }
 
 /// Returns the valid entries and a description of any damage. A missing file counts as empty.
-pub fn load<D: Disk>(store: &Store<D>) -> (Peers, Option<String>) {
+pub fn load<D: StateDisk>(store: &StateStore<D>) -> (StoredPeers, Option<String>) {
     match store.read(PEERS) {
-        Found::Absent => (Peers::new(), None),
-        Found::Unreadable(error) => (Peers::new(), Some(error.to_string())),
-        Found::Bytes(bytes) => parse(&bytes),
+        FileContent::Absent => (StoredPeers::new(), None),
+        FileContent::Unreadable(error) => (StoredPeers::new(), Some(error.to_string())),
+        FileContent::Bytes(bytes) => parse(&bytes),
     }
 }
 
 /// Formats one line per peer: name, decimal generation and sequence number, any groups, and checksum.
-pub fn text(peers: &Peers) -> String {
-    let line = |(node, heard): (&NodeName, &Heard)| {
+pub fn text(peers: &StoredPeers) -> String {
+    let line = |(node, heard): (&NodeName, &StoredPeer)| {
         let groups: Vec<String> = heard.unstopped.iter().map(|group| format!("{:08x}", group.0)).collect();
         let blank = if groups.is_empty() { "" } else { " " };
-        sealed(&format!("{node} {} {}{blank}{}", heard.life.0, heard.number.0, groups.join(",")))
+        with_checksum(&format!("{node} {} {}{blank}{}", heard.life.0, heard.number.0, groups.join(",")))
     };
     peers.iter().map(line).collect()
 }
 
 /// Merges `others` into `peers`, keeping the newer entry. On a tie, `others` wins.
-pub fn join(peers: &mut Peers, others: Peers) {
+pub fn join(peers: &mut StoredPeers, others: StoredPeers) {
     for (node, heard) in others {
         if peers.get(&node).is_none_or(|known| (heard.life, heard.number) >= (known.life, known.number)) {
             peers.insert(node, heard);
@@ -47,8 +47,8 @@ pub fn join(peers: &mut Peers, others: Peers) {
 }
 
 /// Parses each line independently, so that damage loses only the affected peers.
-fn parse(bytes: &[u8]) -> (Peers, Option<String>) {
-    let mut peers = Peers::new();
+fn parse(bytes: &[u8]) -> (StoredPeers, Option<String>) {
+    let mut peers = StoredPeers::new();
     let mut bad = Vec::new();
     // Invalid UTF-8 damages only its own line.
     for (index, line) in String::from_utf8_lossy(bytes).split_terminator('\n').enumerate() {
@@ -64,13 +64,13 @@ fn parse(bytes: &[u8]) -> (Peers, Option<String>) {
     (peers, damage)
 }
 
-fn parse_line(line: &str) -> Option<(NodeName, Heard)> {
-    let mut words = unsealed(line)?.split(' ');
+fn parse_line(line: &str) -> Option<(NodeName, StoredPeer)> {
+    let mut words = verify_checksum(line)?.split(' ');
     let node = NodeName::new(words.next()?).ok()?;
     let (life, number) = (Generation(words.next()?.parse().ok()?), Sequence(words.next()?.parse().ok()?));
     let groups = words.next().into_iter().flat_map(|groups| groups.split(','));
     let unstopped = groups.map(|id| u32::from_str_radix(id, 16).ok().map(GroupId)).collect::<Option<_>>()?;
-    words.next().is_none().then_some((node, Heard { life, number, unstopped }))
+    words.next().is_none().then_some((node, StoredPeer { life, number, unstopped }))
 }
 
 #[cfg(test)]

@@ -1,31 +1,33 @@
 //! The state file `rule`: the quorum rule that this node has agreed with its peers.
 
-use super::forms::{sealed, unsealed};
-use systole_core::vote::{Agreed, Seat};
+use super::forms::{verify_checksum, with_checksum};
+use systole_core::vote::{NodeIndex, QuorumRecord};
 
 /// The file name.
 pub const RULE: &str = "rule";
 
 /// Formats one line: the rule's number, the witness store's mark or `-`, the index of a node that was left to run alone
 /// or `-`, and the checksum.
-pub fn text(Agreed { number, folder, spares }: Agreed) -> String {
+pub fn text(QuorumRecord { number, store: folder, spares }: QuorumRecord) -> String {
     let word = |value: Option<u32>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-    sealed(&format!("{number} {} {}", word(folder), word(spares.map(|seat| seat.0.into()))))
+    with_checksum(&format!("{number} {} {}", word(folder), word(spares.map(|seat| seat.0.into()))))
 }
 
 /// Parses the file. Returns `None` if it is damaged.
-pub fn parse(bytes: &[u8]) -> Option<Agreed> {
-    let line = unsealed(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
+pub fn parse(bytes: &[u8]) -> Option<QuorumRecord> {
+    let line = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
     let [number, mark, seat] = line.split(' ').collect::<Vec<_>>()[..] else { return None };
     let folder = if mark == "-" { None } else { Some(mark.parse().ok()?) };
-    let spares = if seat == "-" { None } else { Some(Seat(seat.parse().ok()?)) };
-    Some(Agreed { number: number.parse().ok().filter(|number| *number < 1 << 60)?, folder, spares })
+    let spares = if seat == "-" { None } else { Some(NodeIndex(seat.parse().ok()?)) };
+    Some(QuorumRecord { number: number.parse().ok().filter(|number| *number < 1 << 60)?, store: folder, spares })
 }
 
 #[cfg(test)]
 #[test]
 fn it_is_read_as_it_was_written_and_each_damage_is_noticed() {
-    for agreed in [Agreed::default(), Agreed { number: 4002, folder: Some(u32::MAX), spares: Some(Seat(2)) }] {
+    for agreed in
+        [QuorumRecord::default(), QuorumRecord { number: 4002, store: Some(u32::MAX), spares: Some(NodeIndex(2)) }]
+    {
         let text = text(agreed).into_bytes();
         assert_eq!(parse(&text), Some(agreed));
         for at in 0..text.len() {

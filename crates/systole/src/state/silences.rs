@@ -1,11 +1,11 @@
 //! The state file `silences`. For each peer and each day of the last week, it stores the longest heartbeat gap that was
 //! not a failure, and the time observed.
 
-use super::forms::{sealed, unsealed};
+use super::forms::{verify_checksum, with_checksum};
 use crate::time::ms;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::{NodeName, Observed};
+use systole_core::{NodeName, ObservedGaps};
 use systole_sys::wait;
 
 /// The file name.
@@ -14,7 +14,7 @@ pub const FILE: &str = "silences";
 /// Days since 1970.
 pub type Day = u64;
 /// The observations by node and day.
-pub type Book = BTreeMap<NodeName, BTreeMap<Day, Observed>>;
+pub type DailyGaps = BTreeMap<NodeName, BTreeMap<Day, ObservedGaps>>;
 
 /// The number of days that count, including today.
 const DAYS: u64 = 7;
@@ -26,7 +26,7 @@ const KEEPALIVE: &str = "keepalive.invalid";
 
 /// Formats the line with the keepalive at which the gaps were measured. Each gap includes one such interval.
 pub fn keepalive_line(keepalive: Duration) -> String {
-    sealed(&format!("{KEEPALIVE} 0 {} 0", ms(keepalive)))
+    with_checksum(&format!("{KEEPALIVE} 0 {} 0", ms(keepalive)))
 }
 
 /// Returns the stored keepalive, or `None` for a file from an earlier version.
@@ -36,7 +36,7 @@ pub fn keepalive(bytes: &[u8]) -> Option<Duration> {
 }
 
 /// Converts the gaps to another keepalive, preserving how late the heartbeats were.
-pub fn change_keepalive(book: &mut Book, from: Duration, to: Duration) {
+pub fn change_keepalive(book: &mut DailyGaps, from: Duration, to: Duration) {
     if from == to {
         return;
     }
@@ -46,22 +46,22 @@ pub fn change_keepalive(book: &mut Book, from: Duration, to: Duration) {
 }
 
 /// Adds an observation to today's entry, and drops expired days.
-pub fn add(book: &mut Book, node: &NodeName, today: Day, observed: Observed) {
+pub fn add(book: &mut DailyGaps, node: &NodeName, today: Day, observed: ObservedGaps) {
     let days = book.entry(node.clone()).or_default();
     let day = days.entry(today).or_default();
     day.worst_ms = day.worst_ms.max(observed.worst_ms);
-    day.pulse_ms = day.pulse_ms.max(observed.pulse_ms);
+    day.probe_gap_ms = day.probe_gap_ms.max(observed.probe_gap_ms);
     day.for_s = day.for_s.saturating_add(observed.for_s);
     // Future days come from a wrong clock, and expire at the same distance as past ones.
     days.retain(|day, _| today.abs_diff(*day) < DAYS);
 }
 
 /// Summarises the last week for a node.
-pub fn week(book: &Book, node: &NodeName, today: Day) -> Observed {
+pub fn week(book: &DailyGaps, node: &NodeName, today: Day) -> ObservedGaps {
     let days = book.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
-    days.fold(Observed::default(), |sum, (_, day)| Observed {
+    days.fold(ObservedGaps::default(), |sum, (_, day)| ObservedGaps {
         worst_ms: sum.worst_ms.max(day.worst_ms),
-        pulse_ms: sum.pulse_ms.max(day.pulse_ms),
+        probe_gap_ms: sum.probe_gap_ms.max(day.probe_gap_ms),
         for_s: sum.for_s.saturating_add(day.for_s),
     })
 }
@@ -87,19 +87,19 @@ pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
 
 /// Formats one line per node and day: name, day, longest gap (ms), time observed (s), longest host probe gap (ms) if
 /// any, and checksum.
-pub fn text(book: &Book) -> String {
-    let line = |node: &NodeName, (day, seen): (&Day, &Observed)| {
-        let pulse = if seen.pulse_ms > 0 { format!(" {}", seen.pulse_ms) } else { String::new() };
-        sealed(&format!("{node} {day} {} {}{pulse}", seen.worst_ms, seen.for_s))
+pub fn text(book: &DailyGaps) -> String {
+    let line = |node: &NodeName, (day, seen): (&Day, &ObservedGaps)| {
+        let pulse = if seen.probe_gap_ms > 0 { format!(" {}", seen.probe_gap_ms) } else { String::new() };
+        with_checksum(&format!("{node} {day} {} {}{pulse}", seen.worst_ms, seen.for_s))
     };
     book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
 }
 
 /// Parses the entries of these nodes. One damaged line discards everything, because it may have held the longest gap.
-pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> Book {
-    let mut book = Book::new();
+pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> DailyGaps {
+    let mut book = DailyGaps::new();
     for line in String::from_utf8_lossy(bytes).split_terminator('\n').take(nodes.len() * 16) {
-        let Some((node, day, observed)) = parse_line(line) else { return Book::new() };
+        let Some((node, day, observed)) = parse_line(line) else { return DailyGaps::new() };
         if nodes.contains(&node) {
             book.entry(node).or_default().insert(day, observed);
         }
@@ -107,13 +107,13 @@ pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> Book {
     book
 }
 
-fn parse_line(line: &str) -> Option<(NodeName, Day, Observed)> {
-    let mut words = unsealed(line)?.split(' ');
+fn parse_line(line: &str) -> Option<(NodeName, Day, ObservedGaps)> {
+    let mut words = verify_checksum(line)?.split(' ');
     let node = NodeName::new(words.next()?).ok()?;
     let mut number = || words.next()?.parse::<u64>().ok();
     let (day, worst_ms, for_s) = (number()?, number()?, number()?);
     let pulse_ms = words.next().map_or(Ok(0), str::parse).ok()?;
-    words.next().is_none().then_some((node, day, Observed { worst_ms, for_s, pulse_ms }))
+    words.next().is_none().then_some((node, day, ObservedGaps { worst_ms, for_s, probe_gap_ms: pulse_ms }))
 }
 
 #[cfg(test)]

@@ -6,13 +6,13 @@ mod faults;
 mod floors;
 mod matrix;
 
-use super::forms::{self, Life};
-use super::model::{Medium, Model, Trouble};
-use super::peers::{self, Heard, Peers};
-use super::{GENERATION, Kept, LIFE, PEERS, Store, UUID, Writer, keep, load};
+use super::forms::{self, StoredIdentity};
+use super::model::{DiskImage, DiskModel, InjectedFault};
+use super::peers::{self, StoredPeer, StoredPeers};
+use super::{GENERATION, LIFE, PEERS, PersistentState, StateStore, UUID, WriterProcess, load, save};
 use std::collections::BTreeSet;
 use std::path::Path;
-use systole_core::{Generation, GroupId, Identity, NodeName, Sequence, Uuid};
+use systole_core::{Generation, GroupId, NodeIdentity, NodeName, Sequence, Uuid};
 
 const OLD: Uuid = Uuid(*b"identity of here");
 const NEW: Uuid = Uuid(*b"0123456789abcdef");
@@ -27,15 +27,16 @@ fn nodes() -> [NodeName; 3] {
     ["alpha", "beta", "gamma"].map(node)
 }
 
-fn heard(number: u64) -> Peers {
+fn heard(number: u64) -> StoredPeers {
     let unstopped: BTreeSet<GroupId> = [GroupId(3)].into();
-    let heard = |life, number| Heard { life: Generation(life), number: Sequence(number), unstopped: unstopped.clone() };
+    let heard =
+        |life, number| StoredPeer { life: Generation(life), number: Sequence(number), unstopped: unstopped.clone() };
     [(node("beta"), heard(500, number)), (node("gamma"), heard(7, number / 2))].into()
 }
 
 /// Returns the disk of a node that ran in generation 1000 and received sequence numbers up to `number`.
-fn lived(number: u64) -> Medium {
-    let life = Life { uuid: OLD, generation: Generation(1000) };
+fn lived(number: u64) -> DiskImage {
+    let life = StoredIdentity { uuid: OLD, generation: Generation(1000) };
     let text = |text: String| text.into_bytes();
     [
         (UUID.into(), OLD.0.to_vec()),
@@ -46,7 +47,7 @@ fn lived(number: u64) -> Medium {
     .into()
 }
 
-fn with(mut medium: Medium, name: &str, content: Option<&[u8]>) -> Medium {
+fn with(mut medium: DiskImage, name: &str, content: Option<&[u8]>) -> DiskImage {
     match content {
         Some(content) => drop(medium.insert(name.into(), content.to_vec())),
         None => drop(medium.remove(name)),
@@ -54,21 +55,21 @@ fn with(mut medium: Medium, name: &str, content: Option<&[u8]>) -> Medium {
     medium
 }
 
-fn start(disk: &Model) -> (Identity, Vec<String>) {
-    load(&Store::new(disk, Writer::Heart), Path::new("/state"), NO_CLOCK, || Ok(NEW)).unwrap()
+fn start(disk: &DiskModel) -> (NodeIdentity, Vec<String>) {
+    load(&StateStore::new(disk, WriterProcess::Heart), Path::new("/state"), NO_CLOCK, || Ok(NEW)).unwrap()
 }
 
-fn run(disk: &Model, generation: u64, number: u64) -> Result<Vec<&'static str>, String> {
-    let kept = Kept { uuid: OLD, generation: Generation(generation), peers: heard(number) };
-    keep(&Store::new(disk, Writer::Hands), &kept, &nodes()).map_err(|error| error.to_string())
+fn run(disk: &DiskModel, generation: u64, number: u64) -> Result<Vec<&'static str>, String> {
+    let kept = PersistentState { uuid: OLD, generation: Generation(generation), peers: heard(number) };
+    save(&StateStore::new(disk, WriterProcess::Hands), &kept, &nodes()).map_err(|error| error.to_string())
 }
 
-fn known(peers: &Peers) -> Vec<(NodeName, Generation, Sequence)> {
+fn known(peers: &StoredPeers) -> Vec<(NodeName, Generation, Sequence)> {
     peers.iter().map(|(node, heard)| (node.clone(), heard.life, heard.number)).collect()
 }
 
 #[derive(Debug, Default)]
-struct Count {
+struct CaseCount {
     points: usize,
     outcomes: usize,
 }
@@ -76,16 +77,16 @@ struct Count {
 /// Cuts the power before each call of `act` and after the last. Passes every possible disk content to `judge`, and
 /// returns them all.
 fn every_point(
-    before: &Medium,
-    count: &mut Count,
-    act: impl Fn(&Model),
-    judge: impl Fn(&Medium, bool),
-) -> BTreeSet<Medium> {
-    let whole = Model::new(before, Trouble::Nothing);
+    before: &DiskImage,
+    count: &mut CaseCount,
+    act: impl Fn(&DiskModel),
+    judge: impl Fn(&DiskImage, bool),
+) -> BTreeSet<DiskImage> {
+    let whole = DiskModel::new(before, InjectedFault::Nothing);
     act(&whole);
     let mut all = BTreeSet::new();
     for point in 0..=whole.calls() {
-        let disk = Model::new(before, Trouble::PowerCut(point));
+        let disk = DiskModel::new(before, InjectedFault::PowerCut(point));
         act(&disk);
         count.points += 1;
         for medium in disk.after_power_cut() {
@@ -98,8 +99,8 @@ fn every_point(
 }
 
 /// Asserts that a start from this disk has no warnings, keeps the UUID, and gets a generation above `above`.
-fn starts_above(medium: &Medium, above: u64) -> Identity {
-    let disk = Model::new(medium, Trouble::Nothing);
+fn starts_above(medium: &DiskImage, above: u64) -> NodeIdentity {
+    let disk = DiskModel::new(medium, InjectedFault::Nothing);
     let (identity, warnings) = start(&disk);
     assert_eq!(warnings, [""; 0], "{medium:?}");
     assert_eq!(identity.uuid, OLD, "{medium:?}");
@@ -109,10 +110,10 @@ fn starts_above(medium: &Medium, above: u64) -> Identity {
 
 #[test]
 fn a_start_that_loses_power_anywhere_even_twice_is_followed_by_a_good_one() {
-    let mut count = Count::default();
+    let mut count = CaseCount::default();
     let before = lived(1234);
-    let act = |disk: &Model| drop(start(disk));
-    let judge = |medium: &Medium, ended: bool| {
+    let act = |disk: &DiskModel| drop(start(disk));
+    let judge = |medium: &DiskImage, ended: bool| {
         // After a complete start, the node may have sent heartbeats in generation 1001.
         let identity = starts_above(medium, if ended { 1001 } else { 1000 });
         assert!(identity.generation <= Generation(1002), "old or new: {}", identity.generation.0);
@@ -130,13 +131,13 @@ fn a_start_that_loses_power_anywhere_even_twice_is_followed_by_a_good_one() {
 
 #[test]
 fn the_first_start_of_a_machine_may_lose_power_anywhere() {
-    let mut count = Count::default();
+    let mut count = CaseCount::default();
     every_point(
-        &Medium::new(),
+        &DiskImage::new(),
         &mut count,
         |disk| drop(start(disk)),
         |medium, ended| {
-            let (identity, warnings) = start(&Model::new(medium, Trouble::Nothing));
+            let (identity, warnings) = start(&DiskModel::new(medium, InjectedFault::Nothing));
             let told = |text: &String| text.contains("damaged");
             assert!(!warnings.iter().any(told), "{warnings:?} {medium:?}");
             assert!(identity.generation.0 > u64::from(ended), "{medium:?}");
@@ -148,18 +149,18 @@ fn the_first_start_of_a_machine_may_lose_power_anywhere() {
 
 #[test]
 fn a_running_node_may_lose_power_at_every_write_of_hands() {
-    let mut count = Count::default();
+    let mut count = CaseCount::default();
     let before = lived(1234);
     // A peer has raised our generation (`Remember`), and its sequence number has advanced (`RememberPeer`).
-    let act = |disk: &Model| drop(run(disk, 2000, 5678));
-    let judge = |medium: &Medium, ended: bool| {
+    let act = |disk: &DiskModel| drop(run(disk, 2000, 5678));
+    let judge = |medium: &DiskImage, ended: bool| {
         let identity = starts_above(medium, if ended { 2000 } else { 1000 });
         let (old, new) = (known(&heard(1234)), known(&heard(5678)));
         assert!(identity.known == new || (!ended && identity.known == old), "{:?}", identity.known);
         assert!([1001, 2001].contains(&identity.generation.0), "{}", identity.generation.0);
     };
     for medium in every_point(&before, &mut count, act, judge) {
-        let again = |medium: &Medium, ended: bool| {
+        let again = |medium: &DiskImage, ended: bool| {
             starts_above(medium, if ended { 2000 } else { 1000 });
         };
         every_point(&medium, &mut count, act, again);
@@ -169,8 +170,8 @@ fn a_running_node_may_lose_power_at_every_write_of_hands() {
 }
 
 #[test]
-fn power_may_go_while_a_damaged_file_is_mended() {
-    let mut count = Count::default();
+fn power_may_fail_while_a_damaged_file_is_repaired() {
+    let mut count = CaseCount::default();
     for name in [UUID, GENERATION, LIFE, PEERS] {
         let before = with(lived(1234), name, Some(b"\0\0\0"));
         every_point(
@@ -178,7 +179,7 @@ fn power_may_go_while_a_damaged_file_is_mended() {
             &mut count,
             |disk| drop(start(disk)),
             |medium, ended| {
-                let (identity, _) = start(&Model::new(medium, Trouble::Nothing));
+                let (identity, _) = start(&DiskModel::new(medium, InjectedFault::Nothing));
                 assert_eq!(identity.uuid, OLD, "{name}: {medium:?}");
                 assert!(identity.generation.0 > 1000 + u64::from(ended), "{name}: {medium:?}");
                 let wanted = if name == PEERS { Vec::new() } else { known(&heard(1234)) };
@@ -194,14 +195,14 @@ fn power_may_go_while_a_damaged_file_is_mended() {
 
 #[test]
 fn the_directory_may_vanish_while_power_goes() {
-    let mut count = Count::default();
+    let mut count = CaseCount::default();
     // The directory was deleted at run time, so all files are rewritten.
     every_point(
-        &Medium::new(),
+        &DiskImage::new(),
         &mut count,
         |disk| drop(run(disk, 1000, 1234)),
         |medium, ended| {
-            let (identity, warnings) = start(&Model::new(medium, Trouble::Nothing));
+            let (identity, warnings) = start(&DiskModel::new(medium, InjectedFault::Nothing));
             assert!(!warnings.iter().any(|text| text.contains("damaged")), "{warnings:?}");
             if ended {
                 assert_eq!((identity.uuid, identity.generation), (OLD, Generation(1001)));
@@ -216,10 +217,10 @@ fn the_directory_may_vanish_while_power_goes() {
 #[test]
 fn without_syncs_the_same_judge_finds_damage() {
     let found = (0..40).any(|point| {
-        let mut disk = Model::new(&lived(1234), Trouble::PowerCut(point));
+        let mut disk = DiskModel::new(&lived(1234), InjectedFault::PowerCut(point));
         disk.sync_is_nothing = true;
         let _ = run(&disk, 2000, 5678);
-        disk.after_power_cut().iter().any(|medium| !start(&Model::new(medium, Trouble::Nothing)).1.is_empty())
+        disk.after_power_cut().iter().any(|medium| !start(&DiskModel::new(medium, InjectedFault::Nothing)).1.is_empty())
     });
     assert!(found);
 }

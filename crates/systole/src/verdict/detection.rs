@@ -1,10 +1,10 @@
 //! Describes the time until a failover begins, for `check`, `status` and `why`.
 
 use std::time::Duration;
-use systole_core::status::{Detection, DetectionLimit};
+use systole_core::status::{DetectionLimit, DetectionTime};
 
 /// Describes the failure detection time and what limits it.
-pub fn sentence(Detection { within_ms, limit }: Detection) -> String {
+pub fn sentence(DetectionTime { within_ms, limit }: DetectionTime) -> String {
     let seconds = Duration::from_millis(within_ms).as_secs_f64();
     let start = format!("a failover begins within {seconds} s of a power failure");
     match reason(limit) {

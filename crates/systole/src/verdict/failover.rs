@@ -1,15 +1,15 @@
 //! Decides whether the next failover would work, from the evidence that this node has.
 
 use super::safeguards::{is_unready_standby, title};
-use super::stands::{Stands, stands};
+use super::stands::{GroupAvailability, availability};
 use super::{FRESH_MS, found, joined, worst};
-use crate::protocol::{Finding, Found};
+use crate::protocol::{Finding, NodeFindings};
 use std::fmt;
 use std::time::Duration;
-use systole_core::readiness::Health;
-use systole_core::right::Arbiter;
+use systole_core::readiness::SafeguardHealth;
+use systole_core::right::GrantArbiter;
 use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{Fitness, Lead, NodeName, NodeState, Status};
+use systole_core::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
 
 /// The readiness of the cluster for a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub enum FailoverBlocker {
 }
 
 /// Returns the failover readiness for a status that is `age_ms` old.
-pub fn readiness<'a>(status: &'a Status, age_ms: u64, found: &Found) -> FailoverReadiness<'a> {
+pub fn readiness<'a>(status: &'a ClusterStatus, age_ms: u64, found: &NodeFindings) -> FailoverReadiness<'a> {
     if age_ms >= FRESH_MS {
         return FailoverReadiness::Degraded;
     }
@@ -62,13 +62,13 @@ pub fn readiness<'a>(status: &'a Status, age_ms: u64, found: &Found) -> Failover
         }
     }
     let check_with = |result| status.safeguards.iter().find(|check| check.result == result);
-    if let Some(check) = check_with(Health::Failed) {
+    if let Some(check) = check_with(SafeguardHealth::Failed) {
         return FailoverReadiness::SafeguardFailed(title(check, status));
     }
-    if let Some(check) = check_with(Health::Unknown) {
+    if let Some(check) = check_with(SafeguardHealth::Unknown) {
         return FailoverReadiness::SafeguardUnverified(title(check, status));
     }
-    if worst(&found::troubles(status, age_ms, found)) > 0 {
+    if worst(&found::all_problems(status, age_ms, found)) > 0 {
         return FailoverReadiness::Degraded;
     }
     let is_standby = |node: &NodeStatus| status.groups.iter().any(|group| can_take_over(node, group, &found.findings));
@@ -84,16 +84,16 @@ pub fn readiness<'a>(status: &'a Status, age_ms: u64, found: &Found) -> Failover
     }
 }
 
-fn blocker(group: &GroupStatus, status: &Status, findings: &[Finding]) -> Option<FailoverBlocker> {
-    if stands(group, &status.node) != Stands::Served {
+fn blocker(group: &GroupStatus, status: &ClusterStatus, findings: &[Finding]) -> Option<FailoverBlocker> {
+    if availability(group, &status.node) != GroupAvailability::Served {
         Some(FailoverBlocker::Down)
     } else if group.only_on.len() == 1 {
         Some(FailoverBlocker::Restricted)
-    } else if group.copy.as_ref().is_some_and(|replica| !replica.complete) {
+    } else if group.replica.as_ref().is_some_and(|replica| !replica.complete) {
         Some(FailoverBlocker::ReplicaNotInSync)
     } else if !status.nodes.iter().any(|node| can_take_over(node, group, findings)) {
         Some(FailoverBlocker::NoStandby)
-    } else if group.copy.as_ref().is_some_and(|replica| matches!(replica.arbiter, Arbiter::Nobody)) {
+    } else if group.replica.as_ref().is_some_and(|replica| matches!(replica.arbiter, GrantArbiter::Nobody)) {
         Some(FailoverBlocker::NoWriteGrant)
     } else {
         None
@@ -107,7 +107,7 @@ fn can_take_over(node: &NodeStatus, group: &GroupStatus, findings: &[Finding]) -
     }
     // For a group that follows a leader, a healthy standby reports that it is unable until it becomes the leader.
     if node.me {
-        let is_follower = group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere);
+        let is_follower = group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere);
         let is_fit = group.fitness == Fitness::Fit || is_follower && group.fitness == Fitness::Unable;
         return is_fit && !is_unready_standby(group, findings);
     }

@@ -1,14 +1,14 @@
 //! Merges the findings of the hands process with the problems in the status of the heart process.
 
-use super::Trouble;
+use super::StatusProblem;
 use crate::exit;
-use crate::protocol::{Found, ServiceState};
-use systole_core::Status;
+use crate::protocol::{NodeFindings, ServiceState};
+use systole_core::ClusterStatus;
 
 /// Returns all problems, worst first. Everything that displays or reports a status uses this list.
-pub fn troubles(status: &Status, age_ms: u64, found: &Found) -> Vec<Trouble> {
-    let mut all = super::troubles(status, age_ms);
-    all.extend(found.findings.iter().map(|finding| Trouble {
+pub fn all_problems(status: &ClusterStatus, age_ms: u64, found: &NodeFindings) -> Vec<StatusProblem> {
+    let mut all = super::problems(status, age_ms);
+    all.extend(found.findings.iter().map(|finding| StatusProblem {
         code: if finding.remark { 0 } else { exit::DEGRADED },
         text: finding.text.clone(),
         unmonitored: finding.service().is_some_and(|service| service.state == ServiceState::NotWatched),

@@ -1,27 +1,29 @@
 //! Problems with groups, and descriptions of their uptime and delays.
 
 use super::stands::runs_beyond_reach;
-use super::{Trouble, degraded, down, joined};
+use super::{StatusProblem, degraded, down, joined};
 use crate::text::{quoted, several};
-use crate::time::{Local, span};
+use crate::time::{LocalTimestamp, span};
 use systole_core::replication::DetailKind;
-use systole_core::status::{CopyStatus, FollowStatus, GroupStatus, NodeDetail, Partition, Period, Wait};
-use systole_core::{ClaimState, Elsewhere, Fitness, Lead, Warmth};
+use systole_core::status::{
+    FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus, StartDelay, UptimePeriod,
+};
+use systole_core::{ClaimState, Fitness, LeaderState, UnknownLocation, WarmState};
 use systole_sys::wait::wall_ms;
 
 /// If more groups than this have the same problems, they are reported together.
-const APART: usize = 3;
+const MAX_SEPARATE_GROUPS: usize = 3;
 
 /// Returns the problems of one group.
-pub fn about(group: &GroupStatus) -> Vec<Trouble> {
+pub fn group_problems(group: &GroupStatus) -> Vec<StatusProblem> {
     of_groups(std::slice::from_ref(group), wall_ms())
 }
 
 /// Returns the problems of all groups. `now_ms` is the time at which the status was taken.
-pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
-    let mut kinds: Vec<(Vec<Trouble>, Vec<&GroupStatus>)> = Vec::new();
+pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<StatusProblem> {
+    let mut kinds: Vec<(Vec<StatusProblem>, Vec<&GroupStatus>)> = Vec::new();
     for group in groups {
-        let nameless = Subject { group, name: "", word: "", now_ms }.troubles();
+        let nameless = ReportedGroup { group, name: "", word: "", now_ms }.problems();
         match kinds.iter_mut().find(|(troubles, _)| *troubles == nameless) {
             Some((_, alike)) => alike.push(group),
             None => kinds.push((nameless, vec![group])),
@@ -30,9 +32,11 @@ pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
     let told = |together: &[&GroupStatus]| {
         let name = several(together.iter().map(|group| group.label()));
         let word = if together.len() == 1 { format!(" {}", quoted(&name)) } else { String::new() };
-        Subject { group: together[0], name: &name, word: &word, now_ms }.troubles()
+        ReportedGroup { group: together[0], name: &name, word: &word, now_ms }.problems()
     };
-    let together = kinds.iter().flat_map(|(_, alike)| alike.chunks(if alike.len() > APART { alike.len() } else { 1 }));
+    let together = kinds
+        .iter()
+        .flat_map(|(_, alike)| alike.chunks(if alike.len() > MAX_SEPARATE_GROUPS { alike.len() } else { 1 }));
     together.flat_map(told).collect()
 }
 
@@ -40,8 +44,8 @@ pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<Trouble> {
 /// the status was taken.
 pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
     const DAY_MS: u64 = 86_400_000;
-    let Period { on, for_ms, exact } = group.period.as_ref()?;
-    let (began, long) = (Local::at(now_ms.saturating_sub(*for_ms)), span(*for_ms));
+    let UptimePeriod { on, for_ms, exact } = group.period.as_ref()?;
+    let (began, long) = (LocalTimestamp::at(now_ms.saturating_sub(*for_ms)), span(*for_ms));
     Some(match (on, exact) {
         (Some(_), true) if *for_ms < DAY_MS => format!("since {} ({long})", began.time()),
         (Some(_), true) => format!("since {} {} ({long})", began.date(), began.minute()),
@@ -52,24 +56,24 @@ pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
 }
 
 /// Describes when this node will start a group. Uses a time of day, so that the text stays the same between calls.
-pub fn waiting(wait: &Wait, now_ms: u64) -> String {
-    let at = |left_ms: &u64| Local::at(now_ms.saturating_add(*left_ms)).time();
+pub fn waiting(wait: &StartDelay, now_ms: u64) -> String {
+    let at = |left_ms: &u64| LocalTimestamp::at(now_ms.saturating_add(*left_ms)).time();
     match wait {
-        Wait::Unheard { node, left_ms } => {
+        StartDelay::Unheard { node, left_ms } => {
             format!("this node will start it at {}, unless {node} responds first", at(left_ms))
         }
-        Wait::Retry { left_ms } => format!("this node tries again at {}", at(left_ms)),
+        StartDelay::Retry { left_ms } => format!("this node tries again at {}", at(left_ms)),
     }
 }
 
 /// Returns advice on how to skip the wait.
-pub fn shortcut(wait: &Wait) -> Option<String> {
-    let Wait::Unheard { node, .. } = wait else { return None };
+pub fn shortcut(wait: &StartDelay) -> Option<String> {
+    let StartDelay::Unheard { node, .. } = wait else { return None };
     Some(format!("if you know that {node} is off, run: systole takeover --now"))
 }
 
 /// The state of a replica that is not in sync.
-pub fn replica_state(copy: &CopyStatus) -> &'static str {
+pub fn replica_state(copy: &ReplicationStatus) -> &'static str {
     match copy.behind_bytes {
         _ if copy.details.iter().any(|detail| detail.kind == DetailKind::Step) => "being recovered",
         Some(1..) => "catching up",
@@ -79,7 +83,7 @@ pub fn replica_state(copy: &CopyStatus) -> &'static str {
 }
 
 /// One group, or several groups with the same problems.
-struct Subject<'a> {
+struct ReportedGroup<'a> {
     group: &'a GroupStatus,
     name: &'a str,
     /// The group argument for suggested commands, with a leading space. Empty for several groups.
@@ -87,12 +91,12 @@ struct Subject<'a> {
     now_ms: u64,
 }
 
-impl Subject<'_> {
-    fn troubles(&self) -> Vec<Trouble> {
-        let Subject { group, name, word, .. } = self;
+impl ReportedGroup<'_> {
+    fn problems(&self) -> Vec<StatusProblem> {
+        let ReportedGroup { group, name, word, .. } = self;
         let mut all = Vec::from_iter(self.unserved());
         if let Some(why) = &group.left_failed {
-            let advice = if group.copy.is_some() {
+            let advice = if group.replica.is_some() {
                 "a restarted primary accepts no writes until you run"
             } else {
                 "fix it, or run"
@@ -117,13 +121,13 @@ impl Subject<'_> {
             ),
         }));
         match &group.follows {
-            Some(FollowStatus { lead: Lead::Unclear, said }) if group.here.runs() => {
+            Some(FollowStatus { lead: LeaderState::Unclear, said }) if group.here.runs() => {
                 all.push(degraded!(
                     "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
                      {said}"
                 ));
             }
-            Some(FollowStatus { lead: Lead::Unclear, said }) if !group.owners.is_empty() => {
+            Some(FollowStatus { lead: LeaderState::Unclear, said }) if !group.owners.is_empty() => {
                 all.push(degraded!(
                     "{name} cannot move to this node, because the leader check is inconclusive: {said}"
                 ));
@@ -136,7 +140,7 @@ impl Subject<'_> {
                  switch port"
             ));
         }
-        all.extend(self.of_copy());
+        all.extend(self.replica_problems());
         all.extend(self.unfit_here());
         all.extend(self.restriction());
         all
@@ -144,18 +148,18 @@ impl Subject<'_> {
 
     /// Returns a remark if `#@ nodes=` prevents any failover or may explain an outage. It is deliberate, so it does not
     /// degrade the status.
-    fn restriction(&self) -> Option<Trouble> {
-        let Subject { group, name, .. } = self;
+    fn restriction(&self) -> Option<StatusProblem> {
+        let ReportedGroup { group, name, .. } = self;
         let matters = group.only_on.len() == 1 || !group.only_on.is_empty() && group.owners.is_empty();
         let nodes = joined(&group.only_on);
         let text =
             format!("{name} may run on {nodes} only (`#@ nodes=` in haresources), so no other node takes it over");
-        matters.then_some(Trouble::new(0, text))
+        matters.then_some(StatusProblem::new(0, text))
     }
 
-    fn of_copy(&self) -> Vec<Trouble> {
-        let Subject { group, name, .. } = self;
-        let Some(copy) = &group.copy else { return Vec::new() };
+    fn replica_problems(&self) -> Vec<StatusProblem> {
+        let ReportedGroup { group, name, .. } = self;
+        let Some(copy) = &group.replica else { return Vec::new() };
         let primary = group.owners.first().map(|active| copy.right.as_ref().unwrap_or(active));
         let mut all = Vec::new();
         if let Some(why) = &copy.frozen {
@@ -184,8 +188,8 @@ impl Subject<'_> {
         all
     }
 
-    fn unserved(&self) -> Option<Trouble> {
-        let Subject { group, name, word, .. } = self;
+    fn unserved(&self) -> Option<StatusProblem> {
+        let ReportedGroup { group, name, word, .. } = self;
         let able = || group.owners.iter().filter(|node| !group.blocked_on.contains(node));
         Some(match (able().next(), group.blocked_on.first()) {
             _ if group.here == ClaimState::Blocked => {
@@ -213,36 +217,36 @@ impl Subject<'_> {
     }
 
     /// Describes a group that no reachable node runs, without claiming that it is down unless that is known.
-    fn ownerless(&self) -> Trouble {
-        let Subject { group, name, word, now_ms } = self;
+    fn ownerless(&self) -> StatusProblem {
+        let ReportedGroup { group, name, word, now_ms } = self;
         if let Some((node, by)) = runs_beyond_reach(group) {
             return degraded!("{name} runs on {node}, which this node cannot reach; {by} still sees {node}");
         }
         let why = format!("for details, run: systole why{word}");
-        let outdated = group.copy.as_ref().and_then(|copy| copy.outdated.clone());
+        let outdated = group.replica.as_ref().and_then(|copy| copy.outdated.clone());
         let then = match (&group.waits, &group.follows) {
             _ if let Some(outdated) = outdated => outdated,
-            _ if let Some(Partition::NoQuorum { silent }) = &group.partition => {
+            _ if let Some(PartitionStatus::NoQuorum { silent }) = &group.partition => {
                 format!("there is no quorum; if {silent} is off, run here: systole takeover --now")
             }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
-            (_, Some(FollowStatus { lead, said })) if *lead != Lead::Here => {
+            (_, Some(FollowStatus { lead, said })) if *lead != LeaderState::Here => {
                 format!("it is waiting for a leader, and on this node {said}")
             }
             _ => why,
         };
         match &group.elsewhere {
             None => down!("{name} is not running on any node; {then}"),
-            Some(Elsewhere::Unheard { .. }) if group.waits.is_some() => {
+            Some(UnknownLocation::Unheard { .. }) if group.waits.is_some() => {
                 down!("{name} is not running on any reachable node; {then}")
             }
-            Some(Elsewhere::Unheard { nodes }) => {
+            Some(UnknownLocation::Unheard { nodes }) => {
                 down!(
                     "{name} is not running on any reachable node, and its state on {} is unknown; {then}",
                     joined(nodes)
                 )
             }
-            Some(Elsewhere::Answers { address, by, serves }) => {
+            Some(UnknownLocation::Answers { address, by, serves }) => {
                 let address = if word.is_empty() { "the addresses" } else { address };
                 let answers = match group.network.as_ref().and_then(|network| network.answering_node.as_ref()) {
                     Some(node) => format!("{node} sends no heartbeats but still answers for {address} ({by})"),
@@ -259,8 +263,8 @@ impl Subject<'_> {
         }
     }
 
-    fn unfit_here(&self) -> Option<Trouble> {
-        let Subject { group, name, word, .. } = self;
+    fn unfit_here(&self) -> Option<StatusProblem> {
+        let ReportedGroup { group, name, word, .. } = self;
         Some(match group.fitness {
             Fitness::Fit => return None,
             Fitness::Failed if let Some(why) = group.failure.as_ref().map(|why| why.trim_end_matches('.')) => {
@@ -269,11 +273,13 @@ impl Subject<'_> {
             Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{word}"),
             Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
             // Only the leader can run such a group, so this is not a problem.
-            Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != Lead::Here) => return None,
-            Fitness::Unable if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some() || copy.blocked) => {
+            Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != LeaderState::Here) => {
                 return None;
             }
-            Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == Warmth::Unknown) => {
+            Fitness::Unable if group.replica.as_ref().is_some_and(|copy| copy.outdated.is_some() || copy.blocked) => {
+                return None;
+            }
+            Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == WarmState::Unknown) => {
                 degraded!(
                     "the warm services of {name} are not checked yet; during maintenance, the check waits until \
                      it ends"
@@ -283,7 +289,7 @@ impl Subject<'_> {
                 degraded!("{name} cannot fail over to this node: its warm service is not ready here")
             }
             Fitness::Unable
-                if let Some(Partition::NoVote { silent } | Partition::RunsOn { node: silent, .. }) =
+                if let Some(PartitionStatus::NoVote { silent } | PartitionStatus::RunsOn { node: silent, .. }) =
                     &group.partition =>
             {
                 degraded!(

@@ -1,13 +1,13 @@
 //! Reports maintenance as a status problem.
 
-use super::{Trouble, degraded, joined};
+use super::{StatusProblem, degraded, joined};
 use crate::time::clock;
-use systole_core::Status;
+use systole_core::ClusterStatus;
 use systole_core::status::MaintenanceStatus;
 use systole_sys::wait::wall_ms;
 
 /// Describes the current maintenance. Uses a time of day, so that the text stays the same between calls.
-pub fn trouble(status: &Status) -> Option<Trouble> {
+pub fn maintenance_problem(status: &ClusterStatus) -> Option<StatusProblem> {
     let MaintenanceStatus { left_ms, groups, why, unaware } = status.maintenance.as_ref()?;
     let named = status.groups.iter().filter(|group| groups.contains(&group.key)).map(|group| group.label());
     let of = if groups.is_empty() { String::new() } else { format!(" of {}", named.collect::<Vec<_>>().join(", ")) };

@@ -1,13 +1,13 @@
 //! Problems with a peer and the links to it.
 
-use super::{Trouble, degraded};
+use super::{StatusProblem, degraded};
 use crate::time::span;
-use systole_core::status::{Apart, Named, NodeStatus};
+use systole_core::status::{LinkPartition, NodeStatus, PeerProblem};
 use systole_core::{NodeName, NodeState};
 
-pub(super) fn of_node(node: &NodeStatus) -> Vec<Trouble> {
+pub(super) fn of_node(node: &NodeStatus) -> Vec<StatusProblem> {
     let name = &node.name;
-    if let Some(unheard) = node.named.iter().find_map(|named| refused(name, named)).or_else(|| silent(node)) {
+    if let Some(unheard) = node.problems.iter().find_map(|named| refused(name, named)).or_else(|| silent(node)) {
         return vec![unheard];
     }
     let by = node.links.iter().find(|other| other.up).map(|other| format!("; heartbeats continue on {}", other.link));
@@ -28,12 +28,12 @@ pub(super) fn of_node(node: &NodeStatus) -> Vec<Trouble> {
              on the changed node: systole reload"
         ));
     }
-    all.extend(node.named.iter().filter_map(|named| match named {
-        Named::Restarting { left_ms } => Some(degraded!(
+    all.extend(node.problems.iter().filter_map(|named| match named {
+        PeerProblem::Restarting { left_ms } => Some(degraded!(
             "the daemon on node {name} is being restarted; failover is delayed for up to {}",
             span(*left_ms)
         )),
-        Named::LaterVersion { version } => {
+        PeerProblem::LaterVersion { version } => {
             Some(degraded!("node {name} uses the newer protocol version {version}; upgrade this node too"))
         }
         _ => None,
@@ -41,7 +41,7 @@ pub(super) fn of_node(node: &NodeStatus) -> Vec<Trouble> {
     all
 }
 
-fn silent(NodeStatus { name, state, stopped, seen_by, .. }: &NodeStatus) -> Option<Trouble> {
+fn silent(NodeStatus { name, state, stopped, seen_by, .. }: &NodeStatus) -> Option<StatusProblem> {
     Some(match state {
         NodeState::Dead if *stopped => {
             degraded!("node {name} was shut down, so no failover is possible; run on {name}: systemctl start systoled")
@@ -66,7 +66,7 @@ fn silent(NodeStatus { name, state, stopped, seen_by, .. }: &NodeStatus) -> Opti
 }
 
 /// Explains a partition on one network, and whether groups move because of it.
-fn missed(name: &NodeName, Apart { link, answered }: &Apart) -> Trouble {
+fn missed(name: &NodeName, LinkPartition { link, answered }: &LinkPartition) -> StatusProblem {
     let then = match answered {
         Some((true, true)) => {
             "both nodes reach other hosts on that network, so no group moves; check the path between the nodes"
@@ -87,19 +87,22 @@ fn missed(name: &NodeName, Apart { link, answered }: &Apart) -> Trouble {
 }
 
 /// Describes a peer whose host is up, but whose heartbeats are rejected or whose daemon is not running.
-fn refused(name: &NodeName, named: &Named) -> Option<Trouble> {
+fn refused(name: &NodeName, named: &PeerProblem) -> Option<StatusProblem> {
     match named {
-        Named::WrongKey { link, .. } => Some(degraded!(
+        PeerProblem::WrongKey { link, .. } => Some(degraded!(
             "node {name} uses a different key on {link}; it counts as alive, so its groups do not fail over. \
              Make authkeys the same on both nodes, then run on the changed node: systole reload"
         )),
-        Named::WrongVersion { link, .. } => Some(degraded!(
+        PeerProblem::WrongVersion { link, .. } => Some(degraded!(
             "node {name} uses an incompatible protocol version on {link}; it counts as alive, so its groups do \
              not fail over. Install the same version on both nodes"
         )),
-        Named::NoDaemon => {
+        PeerProblem::NoDaemon => {
             Some(degraded!("node {name} is dead: the host is up, but systoled is not running there; start it"))
         }
-        Named::OneWay | Named::LaterVersion { .. } | Named::OtherFiles | Named::Restarting { .. } => None,
+        PeerProblem::OneWay
+        | PeerProblem::LaterVersion { .. }
+        | PeerProblem::OtherFiles
+        | PeerProblem::Restarting { .. } => None,
     }
 }

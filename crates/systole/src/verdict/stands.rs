@@ -1,8 +1,8 @@
 //! Determines whether a group is available to clients and, if not, why.
 
 use std::collections::BTreeMap;
-use systole_core::status::{GroupStatus, Named, NodeStatus, Partition};
-use systole_core::{ClaimState, Elsewhere, Fitness, NodeName, NodeState, Status};
+use systole_core::status::{GroupStatus, NodeStatus, PartitionStatus, PeerProblem};
+use systole_core::{ClaimState, ClusterStatus, Fitness, NodeName, NodeState, UnknownLocation};
 
 /// The reason why one node does not run a group.
 enum NodeObstacle<'a> {
@@ -23,25 +23,25 @@ impl NodeObstacle<'_> {
 
 /// The availability of a group to clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Stands {
+pub enum GroupAvailability {
     /// The group is running, possibly on an unreachable node or on another machine that answers for its address.
     Served,
     /// The group is starting, stopping or waiting to start, so it is not available yet.
-    Tried,
+    InTransition,
     Down,
 }
 
 /// Returns the group's availability as seen from this node.
-pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
+pub fn availability(group: &GroupStatus, me: &NodeName) -> GroupAvailability {
     if group.serving(me).next().is_some() || runs_beyond_reach(group).is_some() {
-        return Stands::Served;
+        return GroupAvailability::Served;
     }
     match (&group.elsewhere, group.here) {
-        (Some(Elsewhere::Answers { serves, .. }), _) if *serves != Some(false) => Stands::Served,
-        _ if matches!(group.partition, Some(Partition::NoQuorum { .. })) => Stands::Down,
-        (_, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping) => Stands::Tried,
-        _ if !group.starting.is_empty() => Stands::Tried,
-        _ => Stands::Down,
+        (Some(UnknownLocation::Answers { serves, .. }), _) if *serves != Some(false) => GroupAvailability::Served,
+        _ if matches!(group.partition, Some(PartitionStatus::NoQuorum { .. })) => GroupAvailability::Down,
+        (_, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping) => GroupAvailability::InTransition,
+        _ if !group.starting.is_empty() => GroupAvailability::InTransition,
+        _ => GroupAvailability::Down,
     }
 }
 
@@ -49,14 +49,14 @@ pub fn stands(group: &GroupStatus, me: &NodeName) -> Stands {
 /// is known to be down.
 pub fn runs_beyond_reach(group: &GroupStatus) -> Option<(&NodeName, &str)> {
     match (&group.partition, &group.elsewhere) {
-        (_, Some(Elsewhere::Answers { serves: Some(false), .. })) => None,
-        (Some(Partition::RunsOn { node, by }), _) => Some((node, by)),
+        (_, Some(UnknownLocation::Answers { serves: Some(false), .. })) => None,
+        (Some(PartitionStatus::RunsOn { node, by }), _) => Some((node, by)),
         _ => None,
     }
 }
 
 /// Explains an outage: "alpha is dead, and beta cannot start it". `gone` has the descriptions of nodes that have left.
-pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, String>) -> String {
+pub fn why_down(group: &GroupStatus, status: &ClusterStatus, gone: &BTreeMap<NodeName, String>) -> String {
     let covers_group = |groups: &[String]| groups.is_empty() || groups.contains(&group.key);
     let maintained = status.maintenance.as_ref().is_some_and(|maintenance| covers_group(&maintenance.groups));
     let obstacles: Vec<_> = status.nodes.iter().filter_map(|node| of_node(group, node, status, gone)).collect();
@@ -69,7 +69,7 @@ pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, 
     if maintained {
         why.push("nothing is started during maintenance".to_owned());
     }
-    if let Some(Partition::NoQuorum { silent }) = &group.partition {
+    if let Some(PartitionStatus::NoQuorum { silent }) = &group.partition {
         why.push(format!("there is no quorum. If {silent} is off, run on {}: systole takeover --now", status.node));
     }
     match why.pop() {
@@ -82,7 +82,7 @@ pub fn why_down(group: &GroupStatus, status: &Status, gone: &BTreeMap<NodeName, 
 fn of_node<'a>(
     group: &GroupStatus,
     node: &'a NodeStatus,
-    status: &Status,
+    status: &ClusterStatus,
     gone: &BTreeMap<NodeName, String>,
 ) -> Option<NodeObstacle<'a>> {
     let name = &node.name;
@@ -95,7 +95,9 @@ fn of_node<'a>(
     Some(NodeObstacle::Other(match node.state {
         _ if blocked => format!("{name} cannot stop it, so no other node may start it"),
         NodeState::Ping => return None,
-        NodeState::Dead if node.named.contains(&Named::NoDaemon) => format!("systoled is not running on {name}"),
+        NodeState::Dead if node.problems.contains(&PeerProblem::NoDaemon) => {
+            format!("systoled is not running on {name}")
+        }
         NodeState::Dead => gone.get(name).cloned().unwrap_or_else(|| format!("{name} is dead")),
         NodeState::Init => format!("{name} has not been seen yet"),
         NodeState::Up | NodeState::Active => match fitness {
@@ -118,10 +120,10 @@ fn a_partition_is_an_outage_only_without_a_quorum() {
         here: ClaimState::Want,
         ..status.groups[0].clone()
     };
-    let unreachable = during(Partition::RunsOn { node: peer.clone(), by: "the witness pi".into() });
-    assert_eq!(stands(&unreachable, me), Stands::Served);
-    let outvoted = during(Partition::NoQuorum { silent: peer });
-    assert_eq!(stands(&outvoted, me), Stands::Down);
+    let unreachable = during(PartitionStatus::RunsOn { node: peer.clone(), by: "the witness pi".into() });
+    assert_eq!(availability(&unreachable, me), GroupAvailability::Served);
+    let outvoted = during(PartitionStatus::NoQuorum { silent: peer });
+    assert_eq!(availability(&outvoted, me), GroupAvailability::Down);
     let cure = "there is no quorum. If beta is off, run on alpha: systole takeover --now";
     assert_eq!(why_down(&outvoted, &status, &BTreeMap::new()), cure);
 }

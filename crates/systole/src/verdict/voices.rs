@@ -1,13 +1,13 @@
 //! Problems with the quorum, and descriptions of the quorum and its voters.
 
-use super::{Trouble, degraded, down};
+use super::{StatusProblem, degraded, down};
 use crate::time::span;
-use systole_core::status::{VoiceStatus, VoicesStatus};
-use systole_core::{NodeState, Rule, Status};
+use systole_core::status::{QuorumStatus, VoterStatus};
+use systole_core::{ClusterStatus, NodeState, QuorumRule};
 
-pub(super) fn of_voices(voices: &VoicesStatus) -> Vec<Trouble> {
+pub(super) fn quorum_problems(voices: &QuorumStatus) -> Vec<StatusProblem> {
     let mut all = Vec::new();
-    if voices.stands_back {
+    if voices.quorum_lost {
         all.push(down!(
             "this node has lost quorum and removed its service addresses until a peer or the witness answers; \
              check its network"
@@ -19,7 +19,7 @@ pub(super) fn of_voices(voices: &VoicesStatus) -> Vec<Trouble> {
              bring a node or the witness back"
         ));
     }
-    all.extend(voices.voices.iter().filter_map(|VoiceStatus { name, witness, trouble, .. }| {
+    all.extend(voices.voters.iter().filter_map(|VoterStatus { name, witness, trouble, .. }| {
         let why = trouble.as_ref()?;
         Some(match witness {
             true => degraded!("the witness {name} is not usable: {why}; for details, run: systole witness test"),
@@ -30,30 +30,30 @@ pub(super) fn of_voices(voices: &VoicesStatus) -> Vec<Trouble> {
 }
 
 /// Describes the quorum in one line: the votes that this node can reach, and the state of the witness.
-pub fn quorum(status: &Status) -> String {
-    let Some(quorum) = &status.voices else { return "none (no witness is configured)".to_owned() };
-    let votes = 1 + quorum.voices.iter().filter(|voter| is_available(voter, status)).count();
-    let total = 1 + quorum.voices.len();
+pub fn quorum(status: &ClusterStatus) -> String {
+    let Some(quorum) = &status.quorum else { return "none (no witness is configured)".to_owned() };
+    let votes = 1 + quorum.voters.iter().filter(|voter| is_available(voter, status)).count();
+    let total = 1 + quorum.voters.len();
     let state = match quorum.rule {
         _ if quorum.vouched => "overridden, so this node decides alone".to_owned(),
-        Rule::Majority => format!("{votes} of {total} votes (2 needed)"),
+        QuorumRule::Majority => format!("{votes} of {total} votes (2 needed)"),
         other => rule(other).to_owned(),
     };
-    let Some(witness) = quorum.voices.iter().find(|voter| voter.witness) else { return state };
+    let Some(witness) = quorum.voters.iter().find(|voter| voter.witness) else { return state };
     let view = match &witness.out {
         _ if witness.trouble.is_some() => "does not work",
-        _ if witness.word_ms.is_none() => "has not answered yet",
+        _ if witness.last_response_ms.is_none() => "has not answered yet",
         Some(node) => &format!("votes to exclude {node}"),
-        None if votes == total && quorum.rule == Rule::Majority => "sees both nodes",
+        None if votes == total && quorum.rule == QuorumRule::Majority => "sees both nodes",
         None => "is reachable",
     };
     format!("{state}; witness {} {view}", witness.name)
 }
 
 /// Returns true if this node can count on the voter's vote.
-fn is_available(voter: &VoiceStatus, status: &Status) -> bool {
+fn is_available(voter: &VoterStatus, status: &ClusterStatus) -> bool {
     let is_reachable = if voter.witness {
-        voter.word_ms.is_some()
+        voter.last_response_ms.is_some()
     } else {
         let node = status.nodes.iter().find(|node| node.name.as_str() == voter.name);
         node.is_some_and(|node| matches!(node.state, NodeState::Up | NodeState::Active) && node.hears_us != Some(false))
@@ -62,18 +62,18 @@ fn is_available(voter: &VoiceStatus, status: &Status) -> bool {
 }
 
 /// Describes the state of the quorum under a rule.
-pub fn rule(rule: Rule) -> &'static str {
+pub fn rule(rule: QuorumRule) -> &'static str {
     match rule {
-        Rule::Pair => "inactive, so a partition can cause a split brain",
-        Rule::Rising => "being activated",
-        Rule::Majority => "active (2 of 3 votes needed)",
-        Rule::Falling => "being deactivated",
+        QuorumRule::Pair => "inactive, so a partition can cause a split brain",
+        QuorumRule::Rising => "being activated",
+        QuorumRule::Majority => "active (2 of 3 votes needed)",
+        QuorumRule::Falling => "being deactivated",
     }
 }
 
 /// Describes a voter's latest vote and its age.
-pub fn word(voice: &VoiceStatus) -> String {
-    let Some(age) = voice.word_ms.map(span) else { return "has not answered yet".to_owned() };
+pub fn describe_vote(voice: &VoterStatus) -> String {
+    let Some(age) = voice.last_response_ms.map(span) else { return "has not answered yet".to_owned() };
     let says = voice
         .out
         .as_ref()

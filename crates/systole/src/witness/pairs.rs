@@ -1,21 +1,21 @@
 //! Routes each frame to its pair on the witness. Only the key identifies a pair, because many pairs use the same node
 //! names.
 
-use super::book::BookFile;
-use super::duties::Change;
+use super::book::GrantFile;
+use super::duties::PairConfigChange;
 use crate::files::keys::wire_keys;
-use crate::machine::draw_life;
-use crate::protocol::Witnessing;
-use crate::seldom::Window;
+use crate::machine::new_session_id;
+use crate::protocol::WitnessedPairStatus;
+use crate::seldom::SlidingWindow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
-use systole_config::Duty;
-use systole_core::{Generation, Message, Moment, Witness};
+use systole_config::WitnessedCluster;
+use systole_core::{Generation, Message, Moment, WitnessVoter};
 use systole_sys::wait::{monotonic_ns, wall_ms};
-use systole_wire::{Session, Stamp};
+use systole_wire::{MessageStamp, WireSession};
 
 /// After a failed search, frames from unknown senders are dropped for this multiple of its duration. A flood then uses
 /// at most a tenth of the CPU, and known nodes are still served.
@@ -25,14 +25,14 @@ const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
 
 /// All pairs that this witness serves.
 #[derive(Default)]
-pub struct Pairs {
+pub struct ServedPairs {
     state_dir: PathBuf,
-    pairs: BTreeMap<Rc<Path>, Pair>,
+    pairs: BTreeMap<Rc<Path>, ServedPair>,
     troubles: BTreeMap<Rc<Path>, String>,
     /// Caches the pair for each source address.
     senders: BTreeMap<SocketAddr, Rc<Path>>,
     rests_until: Option<Instant>,
-    complaints: Window,
+    complaints: SlidingWindow,
 }
 
 /// Why the witness cannot serve a cluster.
@@ -46,21 +46,21 @@ enum PairError {
     SharedKey(PathBuf),
 }
 
-struct Pair {
-    duty: Duty,
-    session: Session,
-    witness: Witness,
-    book: BookFile,
+struct ServedPair {
+    duty: WitnessedCluster,
+    session: WireSession,
+    witness: WitnessVoter,
+    book: GrantFile,
 }
 
-impl Pairs {
+impl ServedPairs {
     /// Creates an empty set whose write grants are stored in `state_dir`.
-    pub fn keeping_in(state_dir: &Path) -> Pairs {
-        Pairs { state_dir: state_dir.to_owned(), ..Pairs::default() }
+    pub fn new(state_dir: &Path) -> ServedPairs {
+        ServedPairs { state_dir: state_dir.to_owned(), ..ServedPairs::default() }
     }
 
     /// Applies configuration changes. A pair whose new configuration is invalid keeps its old one.
-    pub fn change(&mut self, changes: Vec<Change>) {
+    pub fn change(&mut self, changes: Vec<PairConfigChange>) {
         for (directory, read) in changes {
             let directory: Rc<Path> = directory.into();
             self.troubles.remove(&directory);
@@ -79,10 +79,10 @@ impl Pairs {
         }
     }
 
-    fn take(&mut self, directory: &Rc<Path>, duty: Duty) -> Result<(), PairError> {
+    fn take(&mut self, directory: &Rc<Path>, duty: WitnessedCluster) -> Result<(), PairError> {
         let keys = wire_keys(&duty.authkeys)?;
         if let Some((twin, _)) =
-            self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.is_twin_of(&duty))
+            self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.conflicts_with(&duty))
         {
             return Err(PairError::SharedKey(twin.to_path_buf()));
         }
@@ -99,10 +99,10 @@ impl Pairs {
                     duty.name, duty.port
                 );
                 let (life, now) = (Generation(wall_ms() / 1000), Moment(monotonic_ns()));
-                let mut witness = Witness::new(duty.name.clone(), duty.nodes.clone(), life, now);
-                let book = BookFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
-                let session = Session::new(keys, &duty.name, &duty.nodes, draw_life());
-                self.pairs.insert(Rc::clone(directory), Pair { duty, session, witness, book });
+                let mut witness = WitnessVoter::new(duty.name.clone(), duty.nodes.clone(), life, now);
+                let book = GrantFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
+                let session = WireSession::new(keys, &duty.name, &duty.nodes, new_session_id());
+                self.pairs.insert(Rc::clone(directory), ServedPair { duty, session, witness, book });
             }
         }
         Ok(())
@@ -114,7 +114,7 @@ impl Pairs {
     }
 
     /// Handles a datagram and returns the response, if any.
-    pub fn hear(&mut self, bytes: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+    pub fn handle_datagram(&mut self, bytes: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
         if let Some(pair) = self.senders.get(&from).and_then(|directory| self.pairs.get_mut(directory))
             && let Ok(message) = pair.read(bytes)
         {
@@ -149,10 +149,10 @@ impl Pairs {
     }
 
     /// Returns the status of each pair, including those with configuration errors.
-    pub fn status(&self) -> Vec<Witnessing> {
+    pub fn status(&self) -> Vec<WitnessedPairStatus> {
         let of = |directory: &Rc<Path>| {
             let pair = self.pairs.get(directory);
-            Witnessing {
+            WitnessedPairStatus {
                 directory: directory.to_path_buf(),
                 name: pair.map(|pair| pair.duty.name.clone()),
                 nodes: pair.map(|pair| pair.witness.status(Moment(monotonic_ns()))).unwrap_or_default(),
@@ -166,7 +166,7 @@ impl Pairs {
 /// The frame has another pair's key or node name.
 struct Foreign;
 
-impl Pair {
+impl ServedPair {
     /// Decodes a frame. Returns `Ok(None)` for an abbreviated heartbeat whose full form has not been received.
     fn read(&mut self, bytes: &[u8]) -> Result<Option<Message>, Foreign> {
         let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|heard| heard.message);
@@ -179,9 +179,9 @@ impl Pair {
 
     fn answer(&mut self, message: &Message) -> Option<Vec<u8>> {
         self.book.write_for(message, &mut self.witness);
-        let before = self.witness.out().cloned();
-        let answer = self.witness.hear(Moment(monotonic_ns()), message)?;
-        match (before, self.witness.out()) {
+        let before = self.witness.excluded().cloned();
+        let answer = self.witness.receive(Moment(monotonic_ns()), message)?;
+        match (before, self.witness.excluded()) {
             (before, Some(out)) if before.as_ref() != Some(out) => {
                 eprintln!("systoled: voted to exclude {out} from the quorum at the request of {}", message.from)
             }
@@ -190,7 +190,7 @@ impl Pair {
             }
             _ => {}
         }
-        let stamp = Stamp { sent_at_s: (wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
+        let stamp = MessageStamp { sent_at_s: (wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
         Some(self.session.write(&answer, &stamp, None, false).ok()?.datagram)
     }
 }

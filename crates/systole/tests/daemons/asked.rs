@@ -5,15 +5,15 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
-use systole_core::Ask;
-use systole_lab::Node;
+use systole_core::ClusterRequest;
+use systole_lab::LabNode;
 
 /// The timeout for a response.
 const WITHIN: Duration = Duration::from_secs(5);
 
 /// Returns the status, including address conflicts, or null if the daemon does not respond.
-pub fn status(node: &Node) -> Value {
-    let mut told = told(node).unwrap_or_default();
+pub fn status(node: &LabNode) -> Value {
+    let mut told = response(node).unwrap_or_default();
     let mut status = told["answer"]["status"].take();
     if let Some(status) = status.as_object_mut().filter(|_| told["rivals"].is_array()) {
         status.insert("rivals".to_owned(), told["rivals"].take());
@@ -22,11 +22,11 @@ pub fn status(node: &Node) -> Value {
 }
 
 /// Returns the complete response.
-pub fn told(node: &Node) -> anyhow::Result<Value> {
+pub fn response(node: &LabNode) -> anyhow::Result<Value> {
     // Reach the socket through the lab machine's root directory.
     let mut stream = UnixStream::connect(format!("/proc/{}/root/run/systole/control", node.pid()?))?;
     stream.set_read_timeout(Some(WITHIN))?;
-    stream.write_all(format!("{}\n", json!({ "ask": Ask::Status })).as_bytes())?;
+    stream.write_all(format!("{}\n", json!({ "ask": ClusterRequest::Status })).as_bytes())?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
     Ok(serde_json::from_str(&line)?)

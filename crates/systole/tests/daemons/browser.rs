@@ -1,18 +1,18 @@
 //! Runs Chromium with a phone-sized screen on a third lab machine, controlled through chromedriver.
 
-use crate::pair::{Member, Pair, write};
+use crate::pair::{TestNode, TestPair, write};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use systole_lab::{Machine, Node, Process, require_program};
+use systole_lab::{LabNode, LabProcess, MachineSpec, require_program};
 
-pub const WORD: &str = "a-word-that-nobody-guesses";
+pub const TOKEN: &str = "a-word-that-nobody-guesses";
 const FLAGS: &str = "--headless --disable-gpu --disable-quic --no-first-run --no-sandbox --disable-dev-shm-usage \
                      --disable-background-networking --disable-component-update --disable-sync --user-data-dir=/tmp/browser";
 
 /// Serves the page on all addresses of that node.
-pub fn serve(pair: &Pair, member: &Member) -> Process {
+pub fn serve(pair: &TestPair, member: &TestNode) -> LabProcess {
     require_program("curl");
-    write(&member.node, "webtoken", WORD, 0o600);
+    write(&member.node, "webtoken", TOKEN, 0o600);
     let other = if member.name() == "alpha" { "192.168.1.2 beta" } else { "192.168.1.1 alpha" };
     member.sh(&format!("echo {other} >>/etc/hosts"));
     let page = member.node.spawn("web", &["systole", "web", "--listen", "0.0.0.0:6940"]).unwrap();
@@ -22,14 +22,15 @@ pub fn serve(pair: &Pair, member: &Member) -> Process {
 
 pub struct Browser {
     session: String,
-    _driver: Process,
-    phone: Node,
+    _driver: LabProcess,
+    phone: LabNode,
 }
 
 impl Browser {
-    pub fn open(pair: &Pair) -> Browser {
+    pub fn open(pair: &TestPair) -> Browser {
         ["chromium", "chromedriver", "curl"].into_iter().for_each(require_program);
-        let phone = Machine { name: "phone".into(), address: "192.168.1.50/24".into(), program: None, serial: None };
+        let phone =
+            MachineSpec { name: "phone".into(), address: "192.168.1.50/24".into(), program: None, serial: None };
         let mut phone = pair.lab.machine(phone).unwrap();
         phone.power_on().unwrap();
         let driver = phone.spawn("chromedriver", &["chromedriver", "--port=9515"]).unwrap();
@@ -64,7 +65,7 @@ impl Browser {
     }
 
     /// Waits until all `parts` are visible without scrolling.
-    pub fn shows(&self, pair: &Pair, parts: &[&str]) {
+    pub fn shows(&self, pair: &TestPair, parts: &[&str]) {
         let script = "const seen = (it) => it.checkVisibility() && it.getBoundingClientRect().bottom <= innerHeight;\
                       return [...document.querySelectorAll('header, li, .node')].filter(seen).map((it) => it.innerText).join('|')";
         let mut last = String::new();
@@ -87,7 +88,7 @@ impl Browser {
     }
 
     /// The first screen as PNG.
-    pub fn picture(&self) -> Vec<u8> {
+    pub fn screenshot(&self) -> Vec<u8> {
         STANDARD.decode(self.devtools("Page.captureScreenshot", &json!({}))["data"].as_str().unwrap()).unwrap()
     }
 

@@ -1,6 +1,6 @@
 //! Power failure detection through direct cables: a power failure causes an immediate failover, and similar faults do
 //! not.
-use crate::pair::{HARESOURCES, Pair, pair, pair_over, signal};
+use crate::pair::{HARESOURCES, TestPair, pair, pair_over, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -8,23 +8,23 @@ use std::time::{Duration, Instant};
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// Configures infrequent heartbeats and a long host probe timeout, so that the cable detects a power failure first.
-fn slow(pair: Pair, deadtime: u64) -> Pair {
+fn slow(pair: TestPair, deadtime: u64) -> TestPair {
     pair.edit(|text| text.replace("keepalive 200ms", &format!("keepalive {}", KEEPALIVE.as_secs())));
     pair.with_times(deadtime, 120).with_line("#@ fastdead 8")
 }
 
 /// Returns the peer's power state as seen on this node's serial link.
-fn power(pair: &Pair, node: &str) -> String {
+fn power(pair: &TestPair, node: &str) -> String {
     let member = if node == "alpha" { &pair.alpha } else { &pair.beta };
     member.status().power().unwrap_or_default().to_owned()
 }
 
-fn powered(pair: &Pair) {
+fn powered(pair: &TestPair) {
     pair.wait("both cables to report power", |pair| Ok(power(pair, "alpha") == "on" && power(pair, "beta") == "on"));
 }
 
 /// Cuts the active node's power, and checks that the cable, not a timeout, triggered the failover.
-fn fails_over_by_cable(pair: &mut Pair, cable: &str) {
+fn fails_over_by_cable(pair: &mut TestPair, cable: &str) {
     // A cable's signal counts only after one keepalive interval, and after a recent heartbeat on another link.
     pair.idle(KEEPALIVE).unwrap();
     pair.wait_for_heartbeat("eth0");
@@ -46,7 +46,7 @@ fn a_power_cut_is_answered_at_once() {
 
 /// Checks that alpha stays active and is not declared dead for another second, five times as long as the probe after a
 /// lost signal. See scenarios/null-modem-pulled* for longer periods.
-fn nothing_follows(pair: &Pair, from: Instant) {
+fn nothing_follows(pair: &TestPair, from: Instant) {
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     assert!(!pair.logs().contains(": is dead"), "{}", pair.logs());
@@ -82,8 +82,8 @@ fn a_pulled_null_modem_a_killed_daemon_and_a_machine_that_stands_still_are_no_po
 fn an_ethernet_cable_from_machine_to_machine_tells_the_same() {
     let mut pair = slow(pair_over("bcast eth0\nbcast eth1\n", "on", HARESOURCES), 10);
     let cable = pair.lab.direct_cable().unwrap();
-    pair.alpha.node.wire(cable.end(0, "10.0.0.1/24")).unwrap();
-    pair.beta.node.wire(cable.end(1, "10.0.0.2/24")).unwrap();
+    pair.alpha.node.connect_direct(cable.end(0, "10.0.0.1/24")).unwrap();
+    pair.beta.node.connect_direct(cable.end(1, "10.0.0.2/24")).unwrap();
     pair.up();
     pair.wait("beats on it", |pair| Ok(pair.alpha.link_up("beta", "eth1") && pair.beta.link_up("alpha", "eth1")));
     let from = Instant::now();

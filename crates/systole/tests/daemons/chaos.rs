@@ -2,13 +2,13 @@
 //! chaos` runs it and prints the seed; `CHAOS_SEED=7` repeats a run.
 mod misfortune;
 
-use crate::pair::{MEDIA, Member, Pair, pair_with};
+use crate::pair::{MEDIA, TestNode, TestPair, pair_with};
 use crate::stalls::{Dice, number};
 use crate::witness::{THIRD, three};
-use misfortune::Misfortune;
+use misfortune::ChaosFault;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
 /// The interval between faults, which leaves time for repair and recovery.
 const PERIOD: Duration = Duration::from_secs(13);
@@ -17,18 +17,18 @@ const LONGEST: u64 = 8;
 /// A longer gap between responses counts as an outage.
 const HITCH: Duration = Duration::from_millis(100);
 /// The outage limit for one fault: deadtime plus a start of the service.
-const DARK_MAX: Duration = Duration::from_secs(15);
-const TWO_MAX: Duration = Duration::from_secs(1);
+const MAX_OUTAGE: Duration = Duration::from_secs(15);
+const MAX_SPLIT_BRAIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default, Clone, Copy)]
-struct Cost {
+struct FaultCost {
     times: u32,
     dark: Duration,
     worst: Duration,
     two: Duration,
 }
 
-impl Cost {
+impl FaultCost {
     fn add(&mut self, dark: Duration, two: Duration) {
         self.times += 1;
         self.dark += dark;
@@ -37,7 +37,7 @@ impl Cost {
     }
 }
 
-fn line(what: &str, cost: &Cost) -> String {
+fn line(what: &str, cost: &FaultCost) -> String {
     let [dark, worst, two] = [cost.dark, cost.worst, cost.two].map(|span| span.as_secs_f64());
     format!(
         "{what:<45} {:>3} times   outage {dark:>7.3} s, {worst:>6.3} s at worst   split brain {two:.3} s",
@@ -47,7 +47,7 @@ fn line(what: &str, cost: &Cost) -> String {
 
 /// Creates a pair with the default profile and the tutorial's links. `CHAOS_SERIAL=0` replaces the serial link with a
 /// witness.
-fn usual() -> (Pair, Option<Member>) {
+fn usual() -> (TestPair, Option<TestNode>) {
     if number("CHAOS_SERIAL", 1) != 0 {
         return (pair_with(&format!("#@ profile default\n{MEDIA}auto_failback on\nnode alpha beta\n")), None);
     }
@@ -65,21 +65,21 @@ fn run(seed: u64, span: Duration) {
         member.node.routed_by("192.168.1.254").unwrap();
     }
     pair.up();
-    let (start, mut costs) = (Instant::now(), BTreeMap::<String, Cost>::new());
+    let (start, mut costs) = (Instant::now(), BTreeMap::<String, FaultCost>::new());
     for turn in 1.. {
         if start.elapsed() >= span {
             break;
         }
         let mut dice = Dice::new(seed, turn);
-        let (one, from) = (Misfortune::roll(&mut dice), Instant::now());
+        let (one, from) = (ChaosFault::roll(&mut dice), Instant::now());
         let lasts = Duration::from_millis(1000 + dice.next() % (LONGEST * 1000 - 1000));
-        one.strike(&mut pair, &router);
+        one.inject(&mut pair, &router);
         std::thread::sleep(lasts.saturating_sub(from.elapsed()));
-        one.mend(&mut pair, &router);
+        one.repair(&mut pair, &router);
         std::thread::sleep(PERIOD.saturating_sub(from.elapsed()));
         let until = Instant::now();
-        let dark = pair.prober.look(|seen| seen.dark(from, until, HITCH));
-        let two = pair.holders.two_at_once(from, until).unwrap();
+        let dark = pair.prober.look(|seen| seen.total_outage(from, until, HITCH));
+        let two = pair.holders.split_brain_time(from, until).unwrap();
         println!(
             "{:>5.0} s  {one} for {:.1} s: outage {:.3} s, split brain {:.3} s",
             from.duration_since(start).as_secs_f64(),
@@ -88,13 +88,13 @@ fn run(seed: u64, span: Duration) {
             two.as_secs_f64()
         );
         costs.entry(one.to_string()).or_default().add(dark, two);
-        if dark > DARK_MAX || two > TWO_MAX {
+        if dark > MAX_OUTAGE || two > MAX_SPLIT_BRAIN {
             println!("{}", pair.logs());
         }
     }
     println!("\nCHAOS_SEED={seed}, {:.0} s", start.elapsed().as_secs_f64());
     costs.iter().for_each(|(what, cost)| println!("{}", line(what, cost)));
-    let all = costs.values().fold(Cost::default(), |all, one| Cost {
+    let all = costs.values().fold(FaultCost::default(), |all, one| FaultCost {
         times: all.times + one.times,
         dark: all.dark + one.dark,
         worst: all.worst.max(one.worst),
@@ -102,15 +102,15 @@ fn run(seed: u64, span: Duration) {
     });
     println!("{}", line("all", &all));
     assert!(all.times > 0, "no fault was tried");
-    assert!(all.worst <= DARK_MAX, "an outage was too long although a node could have served");
-    assert!(all.two <= TWO_MAX, "both nodes had the service address");
+    assert!(all.worst <= MAX_OUTAGE, "an outage was too long although a node could have served");
+    assert!(all.two <= MAX_SPLIT_BRAIN, "both nodes had the service address");
     // The cluster must end up healthy.
     pair.settled(&pair.sole_holder());
 }
 
 #[test]
 #[ignore = "make chaos"]
-fn random_misfortunes_one_after_the_other() {
-    let _alone = Turn::alone();
+fn random_faults_one_at_a_time() {
+    let _alone = TestPermit::alone();
     run(number("CHAOS_SEED", u64::from(std::process::id())), Duration::from_secs(60 * number("CHAOS_MINUTES", 7)));
 }

@@ -1,6 +1,8 @@
 //! Basic behaviour of real daemons on two lab machines: starts, stops, stalls, partitions and failures. Cases that
 //! `systole demo` covers are not repeated.
-use crate::pair::{HARESOURCES, INITDEAD, Member, Pair, TIMEOUT, kill, pair, pair_over, patient_pair, signal, write};
+use crate::pair::{
+    HARESOURCES, INITDEAD, TIMEOUT, TestNode, TestPair, kill, pair, pair_over, patient_pair, signal, write,
+};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal, pidfd_getfd, pidfd_open};
 use std::time::{Duration, Instant};
 
@@ -38,7 +40,7 @@ fn a_stalled_standby_does_not_declare_its_healthy_peer_dead() {
     pair.beta.daemon().signal(Signal::CONT).unwrap();
     pair.wait("alpha to see beta again", |pair| Ok(pair.alpha.sees("beta") == "active"));
     pair.settled("alpha");
-    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
     pair.undisturbed("alpha", from);
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
 }
@@ -88,7 +90,7 @@ fn a_clean_stop_hands_over_without_waiting_for_deadtime() {
     pair.page("beta", from);
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", pair.logs());
-    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
     pair.settled("beta");
     pair.never_two(from);
     assert_eq!(pair.alpha.apache(), NONE);
@@ -160,7 +162,7 @@ fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
     pair.set_timer("hands-missing", Duration::from_secs(8));
     pair.up();
     let from = Instant::now();
-    let disk = |pair: &Pair, how: &str| {
+    let disk = |pair: &TestPair, how: &str| {
         let done = pair.alpha.node.sh(&format!("mount -o remount,bind,{how} /opt/systole/bin/systole")).unwrap();
         assert_eq!(done.code(), Some(0), "{}", done.err);
     };
@@ -185,7 +187,7 @@ fn after_a_split_one_side_stops_and_the_winner_is_not_touched() {
     pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
     pair.answering("beta");
     pair.wait_until_started(&pair.beta);
-    let before = pair.both().map(Member::apache_main);
+    let before = pair.both().map(TestNode::apache_main);
     let healed = Instant::now();
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
@@ -210,7 +212,7 @@ fn a_group_that_cannot_start_at_home_goes_to_the_peer_and_stays_there() {
     };
     write(&pair.alpha.node, "resource.d/fragile", &script("exit 1"), 0o755);
     write(&pair.beta.node, "resource.d/fragile", &script("touch /run/fragile"), 0o755);
-    let attempts = |pair: &Pair| {
+    let attempts = |pair: &TestPair| {
         std::fs::read_to_string(pair.alpha.node.disk("/var/log/fragile")).map_or(0, |text| text.lines().count())
     };
     let from = Instant::now();
@@ -241,7 +243,7 @@ fn hands_says_goodbye_for_a_heart_that_was_killed() {
     assert_eq!(pair.alpha.apache(), NONE);
     pair.wait_for_log(&pair.alpha, "Notified the peers that all resources on this node are stopped.");
     pair.wait_for_log(&pair.beta, "Received shutdown notice from 'alpha'.");
-    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
 }
 
 #[test]
@@ -276,7 +278,7 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
         write(&member.node, "resource.d/marker", script, 0o755);
     }
     pair.up();
-    let said = |member: &Member| member.node.run(&["cat", "/var/marker"]).unwrap().out;
+    let said = |member: &TestNode| member.node.run(&["cat", "/var/marker"]).unwrap().out;
     // Both addresses must be up while the script starts and stops.
     assert_eq!(said(&pair.alpha), "start one two 2\n", "{}", pair.logs());
     let moved = pair.alpha.systole(&["standby"]);
@@ -284,7 +286,7 @@ fn a_group_of_every_kind_of_word_moves_as_a_whole_and_in_order() {
     pair.settled("beta");
     assert_eq!(said(&pair.alpha), "start one two 2\nstop one two 2\n", "{}", pair.logs());
     assert_eq!(said(&pair.beta), "start one two 2\n", "{}", pair.logs());
-    let addresses = |member: &Member| member.sh("ip addr show eth0");
+    let addresses = |member: &TestNode| member.sh("ip addr show eth0");
     assert!(addresses(&pair.beta).contains("fd00::99/64"), "{}", addresses(&pair.beta));
     assert!(!addresses(&pair.alpha).contains("fd00::99/64"), "{}", addresses(&pair.alpha));
 }

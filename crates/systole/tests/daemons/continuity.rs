@@ -1,7 +1,7 @@
 //! After a VM pause, a blocked port or a switch outage, the active node stays active.
 
-use crate::pair::{Lifetime, Pair, pair_with};
-use crate::pulse::{paused, pulse};
+use crate::pair::{Lifetime, TestPair, pair_with};
+use crate::pulse::{host_probe_status, paused};
 use crate::witness::{says, shows};
 use std::time::Instant;
 
@@ -15,18 +15,18 @@ esac
 ";
 
 /// Starts a pair with one link, and waits until beta's host probe of alpha works.
-fn one_link(deadtime_s: u32) -> Pair {
+fn one_link(deadtime_s: u32) -> TestPair {
     let mut pair =
         pair_with(&format!("keepalive 500ms\ndeadtime {deadtime_s}\nbcast eth0\nauto_failback off\nnode alpha beta\n"));
     pair.write("resource.d/slow", SLOW, 0o755);
     pair.write("haresources", "alpha IPaddr2::192.168.1.236/24/eth0 slow apache2\n", 0o644);
     pair.up();
-    pair.wait("the host probe", |pair| Ok(pulse(pair)["answers"] == "icmp"));
+    pair.wait("the host probe", |pair| Ok(host_probe_status(pair)["answers"] == "icmp"));
     pair
 }
 
 /// Pauses alpha until beta is starting the group and `is_long_enough`.
-fn pause_cancels_the_failover(pair: &Pair, is_long_enough: impl Fn(&Pair) -> bool) {
+fn pause_cancels_the_failover(pair: &TestPair, is_long_enough: impl Fn(&TestPair) -> bool) {
     let apache = pair.alpha.apache_main();
     pair.beta.sh("touch /run/slow");
     paused(pair, |_| {

@@ -27,7 +27,7 @@ const CLUB: &str = "#!/bin/sh\necho $1 >>/run/club.calls\ncase $1 in\n\
     status) if kill -0 $(cat /run/club.pid); then echo running; else echo club is not running; exit 1; fi ;;\nesac\n";
 
 #[test]
-fn what_runs_is_known_from_what_runs() {
+fn debian_services_are_monitored_by_their_real_state() {
     ["pg_ctlcluster", "mariadbd", "redis-server"].into_iter().for_each(systole_lab::require_program);
     let version = crate::postgresql::version();
     let cluster = format!("postgresql@{version}-main");

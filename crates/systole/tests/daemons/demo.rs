@@ -51,7 +51,7 @@ fn table(out: &str) -> Vec<[&str; 6]> {
 /// Each step is carried out, each check holds, and the address is never on two nodes. Only the demo's time limits may be missed.
 #[test]
 fn every_step_of_the_tutorial_works() {
-    let _turn = systole_lab::Turn::take();
+    let _turn = systole_lab::TestPermit::take();
     let tmp = tempfile::tempdir().unwrap();
     let done = command(tmp.path()).output().unwrap();
     let out = [done.stdout, done.stderr].map(|bytes| String::from_utf8(bytes).unwrap()).concat();
@@ -74,7 +74,7 @@ fn every_step_of_the_tutorial_works() {
 
 #[test]
 fn an_interrupted_demo_leaves_nothing() {
-    let _turn = systole_lab::Turn::take();
+    let _turn = systole_lab::TestPermit::take();
     for (signal, line) in [(Signal::INT, "Two machines"), (Signal::TERM, "Step 1"), (Signal::INT, "Step 3")] {
         let tmp = tempfile::tempdir().unwrap();
         let mut child = demo(tmp.path(), line);

@@ -1,23 +1,23 @@
 //! Failure detection on networks that mislead it, and the detection time that `check` and `status` report.
 
-use crate::pair::{ADDRESS, CLIENT, Member, Pair, pair_with};
-use crate::pulse::{pulse, taken_over};
+use crate::pair::{ADDRESS, CLIENT, TestNode, TestPair, pair_with};
+use crate::pulse::{host_probe_status, taken_over};
 use crate::witness::{output, says, shows};
 use std::time::Instant;
 
 /// With these timeouts, a test can only pass through fast failure detection.
 const PATIENT: &str = "keepalive 2\ndeadtime 200\n";
 
-fn pair_on_one_link(lines: &str) -> Pair {
+fn pair_on_one_link(lines: &str) -> TestPair {
     pair_with(&format!("{lines}bcast eth0\nauto_failback off\nnode alpha beta\n"))
 }
 
-fn on_switch(pair: &Pair, line: &str) {
+fn on_switch(pair: &TestPair, line: &str) {
     pair.lab.on_switch(&["sh", "-ec", line]).unwrap().ok(line).unwrap();
 }
 
 /// Has the switch answer ARP for the service address in alpha's name, as an EVPN switch does.
-fn suppress_arp(pair: &Pair) {
+fn suppress_arp(pair: &TestPair) {
     let shown = pair.alpha.sh("ip -brief link show eth0");
     let (mac, port) = (shown.split_whitespace().nth(2).unwrap(), pair.alpha.node.port().unwrap());
     on_switch(
@@ -27,7 +27,7 @@ fn suppress_arp(pair: &Pair) {
 }
 
 /// Kills alpha while its port keeps its carrier, as with a virtual machine.
-fn die_with_carrier(pair: &mut Pair) -> Instant {
+fn die_with_carrier(pair: &mut TestPair) -> Instant {
     let from = Instant::now();
     pair.alpha.kill_daemon();
     pair.alpha.sh("ip address flush dev eth0");
@@ -67,12 +67,12 @@ fn after_arp_suppression_has_ended_a_filtered_peer_is_respected_and_named() {
     let filter = "nft 'add table ip f; add chain ip f i { type filter hook input priority 0; }; add rule ip f i udp dport 694 drop'";
     shows(&pair, &pair.beta, 0, "ARP suppression");
     on_switch(&pair, &format!("bridge link set dev {} neigh_suppress off", pair.alpha.node.port().unwrap()));
-    pair.wait("the host probe", |pair| Ok(pulse(pair)["answers"] == "icmp"));
+    pair.wait("the host probe", |pair| Ok(host_probe_status(pair)["answers"] == "icmp"));
     pair.beta.sh(filter);
     shows(&pair, &pair.beta, 1, "alpha sends no heartbeats but still answers for");
 }
 
-fn dropped_icmp(member: &Member) -> String {
+fn dropped_icmp(member: &TestNode) -> String {
     member.sh("nft list table ip f | grep -o 'packets [0-9]*'")
 }
 
@@ -80,10 +80,10 @@ fn dropped_icmp(member: &Member) -> String {
 fn under_an_icmp_rate_limit_the_host_probe_changes_to_arp_for_good() {
     let mut pair = pair_on_one_link(PATIENT);
     pair.up();
-    pair.wait("pings", |pair| Ok(pulse(pair)["answers"] == "icmp"));
+    pair.wait("pings", |pair| Ok(host_probe_status(pair)["answers"] == "icmp"));
     pair.alpha.sh("nft 'add table ip f; add chain ip f i { type filter hook input priority 0; }; \
          add rule ip f i ip protocol icmp limit rate 1/second accept; add rule ip f i ip protocol icmp counter drop'");
-    pair.wait("ARP", |pair| Ok(pulse(pair)["answers"] == "arp"));
+    pair.wait("ARP", |pair| Ok(host_probe_status(pair)["answers"] == "arp"));
     let dropped = dropped_icmp(&pair.alpha);
     (0..3).for_each(|_| pair.wait_for_heartbeat("eth0"));
     assert_eq!(dropped_icmp(&pair.alpha), dropped, "{}", pair.logs());
@@ -95,7 +95,7 @@ fn under_an_icmp_rate_limit_the_host_probe_changes_to_arp_for_good() {
 fn a_second_interface_that_answers_arp_does_not_delay_the_failover() {
     let mut pair = pair_on_one_link(PATIENT);
     pair.up();
-    pair.wait("pings", |pair| Ok(pulse(pair)["answers"] == "icmp"));
+    pair.wait("pings", |pair| Ok(host_probe_status(pair)["answers"] == "icmp"));
     let alpha = pair.alpha.node.pid().unwrap();
     let switch = pair.lab.switch_pid();
     let link = format!("link add name radio netns {switch} type veth peer name wlan0 netns {alpha}");

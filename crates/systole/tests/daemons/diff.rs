@@ -1,11 +1,11 @@
 //! `systole diff` with real daemons: it shows differences on both nodes, reports an unreachable peer, and delays no
 //! heartbeat.
-use crate::hostile::calm::Calm;
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::hostile::calm::QuietPeriod;
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, write};
 use std::fmt::Write as _;
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
-fn diff(member: &Member) -> (Option<i32>, String) {
+fn diff(member: &TestNode) -> (Option<i32>, String) {
     let done = member.systole(&["diff"]);
     (done.code(), format!("{}{}", done.out, done.err))
 }
@@ -37,7 +37,7 @@ fn lines_that_differ_are_shown_on_both_nodes() {
 }
 
 /// Runs five comparisons of a configuration that spans many frames.
-fn compare_long_files() -> (Pair, Calm) {
+fn compare_long_files() -> (TestPair, QuietPeriod) {
     let mut haresources = HARESOURCES.to_owned();
     for group in 0..4 {
         haresources.push_str("beta");
@@ -51,7 +51,7 @@ fn compare_long_files() -> (Pair, Calm) {
     pair.beta.start();
     pair.both_active();
     pair.settled("alpha");
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     for _ in 0..5 {
         let (code, text) = diff(&pair.alpha);
         assert!(code == Some(0) && text == "beta: same configuration as alpha\n", "{code:?} {text}");
@@ -63,13 +63,13 @@ fn compare_long_files() -> (Pair, Calm) {
 #[test]
 #[ignore = "make bench-lab"]
 fn comparing_long_files_delays_no_heartbeat() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let (pair, calm) = compare_long_files();
     calm.no_heartbeat_was_late(&pair);
 }
 
 #[test]
-fn many_parts_come_and_disturb_nothing_and_a_node_that_is_gone_is_not_known() {
+fn long_comparison_disturbs_nothing_and_dead_peer_is_reported() {
     let (mut pair, _) = compare_long_files();
     pair.beta.power_cut();
     pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));

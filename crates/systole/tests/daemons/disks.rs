@@ -1,8 +1,8 @@
 //! Tests `Filesystem` without Heartbeat installed, and the DRBD script against mock tools. See `make test-drbd` for
 //! real DRBD.
 
-use crate::pair::{Member, patient_pair, write};
-use systole_lab::Finished;
+use crate::pair::{TestNode, patient_pair, write};
+use systole_lab::LabOutput;
 
 const DRBD: &str = include_str!("../../../../packaging/resource.d/drbd");
 /// Each `events2` consumes a line of `/var/states`, except the last one.
@@ -17,7 +17,7 @@ semodule*) cat /var/modules ;;
 esac
 "#;
 
-fn drbd(member: &Member, verb: &str) -> Finished {
+fn drbd(member: &TestNode, verb: &str) -> LabOutput {
     let line = format!(
         "mount -t tmpfs none /proc && touch /proc/drbd && PATH=/var/tools:$PATH /etc/ha.d/resource.d/drbd r0 {verb}"
     );
@@ -71,8 +71,8 @@ fn filesystem_works_without_heartbeat_and_check_knows_ocf_parameters() {
     pair.write("haresources", "alpha Filesystem::none::/var/shared::tmpfs::size=1m\n", 0o644);
     assert!(!pair.alpha.systole(&["check"]).out.contains("[ocf-"));
     let is_mounted =
-        |member: &Member| member.sh("cat /proc/mounts").contains(" /var/shared tmpfs rw,relatime,size=1024k");
-    pair.both_mut().into_iter().for_each(Member::start);
+        |member: &TestNode| member.sh("cat /proc/mounts").contains(" /var/shared tmpfs rw,relatime,size=1024k");
+    pair.both_mut().into_iter().for_each(TestNode::start);
     pair.wait("the mount on alpha", |pair| Ok(is_mounted(&pair.alpha)));
     pair.both_active();
     pair.alpha.sh("systole standby");

@@ -141,9 +141,9 @@ fn the_three_files_of_each_document_pass_the_check() {
 #[test]
 fn the_reference_is_what_the_program_says() {
     let said = systole(&["definitions".to_owned()]).stdout;
-    let program = systole_manual::Program::read(&said).unwrap();
+    let program = systole_manual::CliDefinitions::read(&said).unwrap();
     let page = document(systole_manual::PAGE);
-    let generated = systole_manual::filled(&page, &program).unwrap();
+    let generated = systole_manual::regenerate_tables(&page, &program).unwrap();
     assert!(generated == page, "{} is not what the program says: cargo xtask manual", systole_manual::PAGE);
 }
 

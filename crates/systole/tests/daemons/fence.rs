@@ -4,7 +4,7 @@ pub mod agents;
 mod lines;
 mod readiness;
 
-use crate::pair::{CLIENT, DEADTIME, Member, Pair, pair_with, signal};
+use crate::pair::{CLIENT, DEADTIME, TestNode, TestPair, pair_with, signal};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::io::{BufRead, BufReader, Write};
@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 const PORT: u16 = 8080;
 const BOOT: Duration = Duration::from_secs(4);
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A pair on a power strip. The strip responds only inside `wait`, because it needs mutable access to the machines.
 struct Rack {
-    pair: Pair,
+    pair: TestPair,
     strip: TcpListener,
     /// If true, the strip answers every request with 503.
     dark: bool,
@@ -69,7 +69,7 @@ impl Rack {
 
     fn started(self) -> Rack {
         let mut rack = self;
-        rack.pair.both_mut().into_iter().for_each(Member::start);
+        rack.pair.both_mut().into_iter().for_each(TestNode::start);
         rack.serves("alpha");
         rack.wait("good tests", |rack| rack.pair.both().iter().all(|one| fence(one)["tested_ms"].is_u64()));
         rack.wait("both active", |rack| {
@@ -82,7 +82,7 @@ impl Rack {
     fn wait(&mut self, what: &str, mut condition: impl FnMut(&Rack) -> bool) {
         let begun = Instant::now();
         while !condition(self) {
-            assert!(begun.elapsed() < PATIENCE, "waited for {what}; {:?}\n{}", self.switched, self.pair.logs());
+            assert!(begun.elapsed() < WAIT_TIMEOUT, "waited for {what}; {:?}\n{}", self.switched, self.pair.logs());
             self.pair.idle(DEADTIME / 100).unwrap();
             let beta = &mut self.pair.beta;
             if self.boots && beta.node.is_on() && beta.alive().is_err() && self.powered_at.elapsed() > BOOT {
@@ -140,13 +140,13 @@ impl Rack {
         let line = format!("systole {words} >/var/said 2>&1");
         let mut command = self.pair.alpha.node.spawn("command", &["sh", "-c", &line]).unwrap();
         self.wait(words, |_| !command.running());
-        let code = command.wait(PATIENCE).unwrap().and_then(|status| status.code());
+        let code = command.wait(WAIT_TIMEOUT).unwrap().and_then(|status| status.code());
         (code, std::fs::read_to_string(self.pair.alpha.node.disk("/var/said")).unwrap())
     }
 }
 
-fn fence(member: &Member) -> serde_json::Value {
-    crate::asked::told(&member.node).unwrap_or_default()["fences"][0].clone()
+fn fence(member: &TestNode) -> serde_json::Value {
+    crate::asked::response(&member.node).unwrap_or_default()["fences"][0].clone()
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_frozen_owner_is_off_before_its_group_is_taken_and_does_not_shoot_back() {
 }
 
 /// Blocks traffic between the two nodes, and nothing else.
-fn split(pair: &Pair) {
+fn split(pair: &TestPair) {
     for member in pair.both() {
         let words = ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", "on"];
         pair.lab.on_switch(&words).unwrap().ok("bridge").unwrap();
@@ -204,7 +204,7 @@ fn a_node_that_cannot_be_fenced_again_yet_degrades_the_status_until_cleanup() {
 }
 
 #[test]
-fn with_a_dark_device_the_group_waits_for_a_person() {
+fn unavailable_device_blocks_failover_until_forced() {
     let mut rack = Rack::up();
     rack.dark = true;
     rack.pair.alpha.power_cut();
@@ -218,10 +218,10 @@ fn with_a_dark_device_the_group_waits_for_a_person() {
 }
 
 #[test]
-fn a_broken_device_shows_in_status_and_a_person_tries_the_mended_one() {
+fn broken_device_shows_in_status_and_passes_its_test_after_repair() {
     let mut rack = Rack::new();
     rack.pair.write("token", "hunter3\n", 0o600);
-    rack.pair.both_mut().into_iter().for_each(Member::start);
+    rack.pair.both_mut().into_iter().for_each(TestNode::start);
     rack.wait("the finding", |rack| fence(&rack.pair.alpha)["fails"].is_string());
     rack.serves("alpha");
     let (code, page) = rack.systole("status");

@@ -1,8 +1,8 @@
 //! A service address follows the leader of a real Patroni cluster while a client writes through it.
-use crate::pair::{Member, Pair, pair_over, write};
+use crate::pair::{TestNode, TestPair, pair_over, write};
 use crate::terminal::says;
 use std::time::Instant;
-use systole_lab::{Machine, Node, Process, require_program};
+use systole_lab::{LabNode, LabProcess, MachineSpec, require_program};
 
 const HARESOURCES: &str = "alpha 192.168.1.236/24/eth0\n#@ follow=http://127.0.0.1:8008/primary\n";
 /// Patroni's shortest timeouts: a dead leader is replaced after five seconds.
@@ -11,21 +11,22 @@ const DYNAMIC: &str = "{ttl: 5, loop_wait: 1, retry_timeout: 2, postgresql: {par
 const AS_POSTGRES: &str = "exec setpriv --reuid=postgres --regid=postgres --clear-groups";
 
 /// The third machine, which runs etcd and the client.
-struct Third {
-    node: Node,
-    _etcd: Process,
-    _client: Option<Process>,
+struct EtcdMachine {
+    node: LabNode,
+    _etcd: LabProcess,
+    _client: Option<LabProcess>,
 }
 
-impl Third {
-    fn new(pair: &Pair) -> Third {
-        let machine = Machine { name: "third".into(), address: "192.168.1.3/24".into(), program: None, serial: None };
+impl EtcdMachine {
+    fn new(pair: &TestPair) -> EtcdMachine {
+        let machine =
+            MachineSpec { name: "third".into(), address: "192.168.1.3/24".into(), program: None, serial: None };
         let mut node = pair.lab.machine(machine).unwrap();
         node.power_on().unwrap();
         let etcd = "exec etcd --data-dir /run/etcd --unsafe-no-fsync --listen-client-urls http://192.168.1.3:2379 \
                     --advertise-client-urls http://192.168.1.3:2379";
         let etcd = node.spawn("etcd", &["bash", "-c", etcd]).unwrap();
-        Third { node, _etcd: etcd, _client: None }
+        EtcdMachine { node, _etcd: etcd, _client: None }
     }
 
     fn psql(&self, sql: &str) -> String {
@@ -47,7 +48,7 @@ impl Third {
     }
 
     /// Waits until the client writes again, and prints its longest wait.
-    fn goes_on(&self, pair: &Pair, after: &str) {
+    fn goes_on(&self, pair: &TestPair, after: &str) {
         let before = pair.until("the rows so far", |_| Ok(self.rows())).unwrap();
         pair.wait("more orders", |_| Ok(self.rows().is_some_and(|rows| rows > before + 2)));
         let gaps = "select max(gap) from (select at - lag(at) over (order by at) as gap from orders) as gaps";
@@ -56,7 +57,7 @@ impl Third {
 }
 
 /// Starts Patroni. As in Debian's configuration, its REST API listens only on the node's own address.
-fn patroni(member: &Member, number: u8) -> Process {
+fn patroni(member: &TestNode, number: u8) -> LabProcess {
     let (name, ip) = (member.node.name(), format!("192.168.1.{number}"));
     let version = crate::postgresql::version();
     let text = format!(
@@ -75,7 +76,7 @@ fn patroni(member: &Member, number: u8) -> Process {
     member.node.spawn("patroni", &["bash", "-c", &line]).unwrap()
 }
 
-fn says_yes(member: &Member, number: u8, page: &str) -> bool {
+fn says_yes(member: &TestNode, number: u8, page: &str) -> bool {
     let page = format!("http://192.168.1.{number}:8008/{page}");
     member.node.run(&["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", &page]).unwrap().out == "200"
 }
@@ -84,7 +85,7 @@ fn says_yes(member: &Member, number: u8, page: &str) -> bool {
 fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     ["etcd", "patroni", "patronictl", "pg_ctlcluster", "curl"].into_iter().for_each(require_program);
     let mut pair = pair_over("bcast eth0\n", "on", HARESOURCES);
-    let mut third = Third::new(&pair);
+    let mut third = EtcdMachine::new(&pair);
     pair.alpha.start();
     pair.beta.start();
     pair.wait("both to know each other", |pair| {
@@ -98,7 +99,7 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     drop(on_beta);
     let _on_beta = patroni(&pair.beta, 2);
     pair.wait("beta to lead again", |pair| Ok(says_yes(&pair.beta, 2, "primary")));
-    assert_eq!(pair.beta.said().matches("Acquiring resource group").count(), 1, "{}", pair.logs());
+    assert_eq!(pair.beta.daemon_log().matches("Acquiring resource group").count(), 1, "{}", pair.logs());
     let _on_alpha = patroni(&pair.alpha, 1);
     pair.wait("a replica", |pair| Ok(says_yes(&pair.alpha, 1, "replica")));
     let from = Instant::now();
@@ -121,5 +122,5 @@ fn an_address_goes_with_the_leader_of_patroni_and_its_clients_go_on() {
     pair.never_two(from);
     let waited =
         "waiting for this node to become the leader: http://127.0.0.1:8008/primary answers 503 Service Unavailable";
-    assert!(pair.beta.said().contains(waited), "{}", pair.logs());
+    assert!(pair.beta.daemon_log().contains(waited), "{}", pair.logs());
 }

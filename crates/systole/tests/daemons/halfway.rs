@@ -1,5 +1,5 @@
 //! Kills commands after the daemon has received them. The operation must still finish, leaving one active node.
-use crate::pair::{HARESOURCES, Pair, TIMEOUT, patient_pair};
+use crate::pair::{HARESOURCES, TIMEOUT, TestPair, patient_pair};
 use rustix::process::Signal;
 use std::time::Instant;
 
@@ -17,11 +17,11 @@ const COMMANDS: [(&str, &str); 9] = [
 ];
 
 #[test]
-fn whoever_kills_a_command_halfway_leaves_a_pair_that_serves() {
+fn killed_commands_leave_a_working_pair() {
     let mut pair = patient_pair("off", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let asked = |pair: &Pair| pair.alpha.said().matches("Request from").count();
+    let asked = |pair: &TestPair| pair.alpha.daemon_log().matches("Request from").count();
     for (command, active) in COMMANDS {
         let before = asked(&pair);
         let words: Vec<&str> = ["systole"].into_iter().chain(command.split(' ')).collect();

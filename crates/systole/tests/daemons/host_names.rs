@@ -1,10 +1,10 @@
 //! Host names that DNS cannot resolve, and a node name that two machines use.
 
-use crate::pair::{HARESOURCES, Pair, pair_over};
+use crate::pair::{HARESOURCES, TestPair, pair_over};
 use crate::witness::{THIRD, TIMES, three};
 
 /// The nodes name each other by a name that only /etc/hosts could resolve.
-fn pair_by_name() -> Pair {
+fn pair_by_name() -> TestPair {
     let pair = pair_over("ucast eth0 peer.test\n", "on", HARESOURCES);
     for member in pair.both() {
         member.node.write("/etc/nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n", 0o644).unwrap();

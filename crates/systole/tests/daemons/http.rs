@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Instant;
 
 /// Stops listening when it is dropped.
-pub struct Server {
+pub struct MockHttpServer {
     listener: TcpListener,
-    requests: Arc<Mutex<Vec<Request>>>,
+    requests: Arc<Mutex<Vec<MockHttpRequest>>>,
 }
 
 #[derive(Debug, Clone)]
-pub struct Request {
+pub struct MockHttpRequest {
     pub at: Instant,
     pub method: String,
     pub path: String,
@@ -27,18 +27,18 @@ pub fn response(status: u16, body: &str) -> String {
     format!("HTTP/1.0 {status} -\r\nContent-Length: {}\r\n\r\n{body}", body.len())
 }
 
-impl Server {
+impl MockHttpServer {
     /// Listens in the network namespace of a process. If `answer` returns `None`, the request hangs.
     pub fn start(
         network_of: u32,
         port: u16,
-        answer: impl Fn(&Request) -> Option<String> + Send + Sync + 'static,
-    ) -> Server {
+        answer: impl Fn(&MockHttpRequest) -> Option<String> + Send + Sync + 'static,
+    ) -> MockHttpServer {
         let network = std::fs::File::open(format!("/proc/{network_of}/ns/net")).unwrap();
         let (requests, (bound, listening)) = (Arc::new(Mutex::new(Vec::new())), mpsc::channel());
         let log = Arc::clone(&requests);
         let serve = move |mut stream: TcpStream| {
-            let request = Request::read(&stream)?;
+            let request = MockHttpRequest::read(&stream)?;
             log.lock().unwrap().push(request.clone());
             match answer(&request) {
                 Some(response) => stream.write_all(response.as_bytes()).ok(),
@@ -55,22 +55,22 @@ impl Server {
                 }
             });
         });
-        Server { listener: listening.recv().unwrap(), requests }
+        MockHttpServer { listener: listening.recv().unwrap(), requests }
     }
 
-    pub fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<MockHttpRequest> {
         self.requests.lock().unwrap().clone()
     }
 }
 
-impl Drop for Server {
+impl Drop for MockHttpServer {
     fn drop(&mut self) {
         let _ = rustix::net::shutdown(&self.listener, rustix::net::Shutdown::Both);
     }
 }
 
-impl Request {
-    fn read(stream: &TcpStream) -> Option<Request> {
+impl MockHttpRequest {
+    fn read(stream: &TcpStream) -> Option<MockHttpRequest> {
         // The client's machine may vanish without closing the connection.
         stream.set_read_timeout(Some(2 * crate::pair::TIMEOUT)).ok()?;
         let (mut stream, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
@@ -79,7 +79,7 @@ impl Request {
         stream.take(length.unwrap_or(0)).read_to_string(&mut body).ok()?;
         let mut words = head.split(' ').map(str::to_owned);
         let (method, path) = (words.next()?, words.next()?);
-        Some(Request { at: Instant::now(), method, path, head: head.trim_end().to_owned(), body })
+        Some(MockHttpRequest { at: Instant::now(), method, path, head: head.trim_end().to_owned(), body })
     }
 
     /// Forwards the request to another local port and returns the response.

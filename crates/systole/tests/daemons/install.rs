@@ -6,7 +6,7 @@ mod pages;
 use crate::unit::throwaway::{Throwaway, soon};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use systole_lab::{Client, Lab, Stop};
+use systole_lab::{Lab, LabClient, StopSignal};
 
 const NAMES: [&str; 2] = ["alpha", "beta"];
 /// The manual's tag for commands that run on a client.
@@ -21,15 +21,15 @@ const ALONE: &str = "[Unit]\nDefaultDependencies=no\n";
 const APACHE: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nPrivateTmp=no\n";
 
 /// A fenced code block and the machines that it is tagged for. Untagged blocks are not run.
-struct Block {
+struct CodeBlock {
     kind: String,
     on: Vec<usize>,
     elsewhere: bool,
     text: String,
 }
 
-fn blocks(page: &str) -> Vec<Block> {
-    let mut found: Vec<Block> = Vec::new();
+fn blocks(page: &str) -> Vec<CodeBlock> {
+    let mut found: Vec<CodeBlock> = Vec::new();
     let mut open = false;
     for line in page.lines() {
         match (line.strip_prefix("```"), open) {
@@ -37,7 +37,7 @@ fn blocks(page: &str) -> Vec<Block> {
                 let (kind, on) = info.split_once(' ').unwrap_or((info, ""));
                 let on_elsewhere = on == ELSEWHERE;
                 let on = (0..2).filter(|i| on == "both" || on == NAMES[*i]).collect();
-                found.push(Block { kind: kind.to_owned(), on, elsewhere: on_elsewhere, text: String::new() });
+                found.push(CodeBlock { kind: kind.to_owned(), on, elsewhere: on_elsewhere, text: String::new() });
                 open = true;
             }
             (Some(_), true) => open = false,
@@ -125,7 +125,7 @@ fn plug(lab: &Lab, machines: &[Throwaway; 2]) {
 }
 
 /// Waits three times the usual timeout, because two machines boot while other tests run.
-fn comes(mut condition: impl FnMut() -> bool) -> bool {
+fn eventually(mut condition: impl FnMut() -> bool) -> bool {
     (0..3).any(|_| soon(&mut condition))
 }
 
@@ -144,15 +144,15 @@ fn log(machines: &[Throwaway; 2]) -> String {
 }
 
 /// Two machines and a client on one switch.
-struct Room {
+struct ManualLab {
     machines: [Throwaway; 2],
     directory: tempfile::TempDir,
-    elsewhere: Client,
+    elsewhere: LabClient,
     _lab: Lab,
 }
 
-impl Room {
-    fn new() -> Room {
+impl ManualLab {
+    fn new() -> ManualLab {
         // apt must find them installed: the machines reach no mirror.
         ["strip", "dpkg-deb", "apache2", "curl"].into_iter().for_each(systole_lab::require_program);
         let directory = tempfile::tempdir().unwrap();
@@ -160,9 +160,9 @@ impl Room {
         let nas = directory.path().join("nas");
         std::fs::create_dir(&nas).unwrap();
         let machines = [0, 1].map(|number| machine(number, &package, &nas));
-        let lab = Lab::new(&Stop::new().unwrap()).unwrap();
+        let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
         plug(&lab, &machines);
-        Room { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), _lab: lab }
+        ManualLab { machines, directory, elsewhere: lab.client("192.168.1.100/24").unwrap(), _lab: lab }
     }
 
     /// Runs the commands of a manual page and checks their output.
@@ -171,7 +171,7 @@ impl Room {
         self.type_blocks(&blocks(&std::fs::read_to_string(page).unwrap()));
     }
 
-    fn type_blocks(&self, blocks: &[Block]) {
+    fn type_blocks(&self, blocks: &[CodeBlock]) {
         assert!(blocks.iter().any(|block| !block.on.is_empty()), "the page has no block for a node");
         for (block, next) in blocks.iter().zip(blocks.iter().skip(1).map(Some).chain([None])) {
             // A text block after a command is its expected output. Lines with digits are not compared.
@@ -204,7 +204,7 @@ impl Room {
         let fixed = shown.into_iter().flat_map(str::lines).filter(|line| !line.contains(|c: char| c.is_ascii_digit()));
         let fixed: Vec<&str> = fixed.collect();
         let mut last = None;
-        let good = comes(|| {
+        let good = eventually(|| {
             let ended = typed();
             let said = String::from_utf8_lossy(&ended.stdout).into_owned();
             let good = ended.status.success() && fixed.iter().all(|line| said.contains(line));
@@ -224,20 +224,20 @@ impl Room {
 
 #[test]
 fn the_first_pair_comes_up_as_the_page_says() {
-    let room = Room::new();
+    let room = ManualLab::new();
     room.follow("install.md");
-    assert!(comes(|| room.served(1) == b"alpha\n"), "the service goes home");
-    let Room { machines: [alpha, beta], .. } = room;
+    assert!(eventually(|| room.served(1) == b"alpha\n"), "the service goes home");
+    let ManualLab { machines: [alpha, beta], .. } = room;
     drop(alpha);
     let served = || typed(&beta, "curl -s -m 1 http://192.168.1.236/").stdout;
-    assert!(comes(|| served() == b"beta\n"), "the mains plug of alpha is pulled, and beta answers");
+    assert!(eventually(|| served() == b"beta\n"), "the mains plug of alpha is pulled, and beta answers");
 }
 
 #[test]
 fn a_pair_is_looked_after_as_the_page_says() {
-    let room = Room::new();
+    let room = ManualLab::new();
     room.follow("install.md");
-    assert!(comes(|| room.served(1) == b"alpha\n"), "the service goes home");
+    assert!(eventually(|| room.served(1) == b"alpha\n"), "the service goes home");
     let later = package(&room.directory.path().join("later"), "0.1.0-2");
     for machine in &room.machines {
         assert!(machine.run(&["umount", &format!("/srv/{PACKAGE}")]).status.success());
@@ -245,5 +245,5 @@ fn a_pair_is_looked_after_as_the_page_says() {
     }
     room.follow("monitoring.md");
     room.follow("operate.md");
-    assert!(comes(|| room.served(1) == b"beta\n"), "systole is removed from alpha, and beta has the service");
+    assert!(eventually(|| room.served(1) == b"beta\n"), "systole is removed from alpha, and beta has the service");
 }

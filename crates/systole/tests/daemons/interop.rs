@@ -35,8 +35,8 @@ macro_rules! scenarios {
         #[test]
         $(#[$more])?
         fn $test() {
-            use crate::interop::member::Kind;
-            crate::interop::$module::$name((Kind::$alpha, Kind::$beta));
+            use crate::interop::member::DaemonKind;
+            crate::interop::$module::$name((DaemonKind::$alpha, DaemonKind::$beta));
         }
     };
 }
@@ -87,6 +87,6 @@ scenarios! {
 
 /// For half an hour, or as long as `SYSTOLE_SOAK_SECONDS` says.
 mod half_an_hour {
-    scenarios!(one original_and_ours, soak::soak, Original, Ours, #[ignore = "make soak"]);
-    scenarios!(one ours_and_original, soak::soak, Ours, Original, #[ignore = "make soak"]);
+    scenarios!(one original_and_ours, soak::soak, Heartbeat, Systole, #[ignore = "make soak"]);
+    scenarios!(one ours_and_original, soak::soak, Systole, Heartbeat, #[ignore = "make soak"]);
 }

@@ -8,11 +8,11 @@ mod shape;
 mod store;
 
 use serde_json::Value;
-use shape::{Sample, Shape};
+use shape::{JsonSample, JsonShape};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use store::Store;
+use store::ShapeStore;
 
 /// Names a program that the scenarios run instead of this build, to record the shapes that its version lacks.
 const RECORD: &str = "SYSTOLE_RECORD_JSON";
@@ -25,8 +25,8 @@ fn program() -> PathBuf {
     std::env::var_os(RECORD).map_or_else(|| THIS_BUILD.into(), PathBuf::from)
 }
 
-fn store() -> Store {
-    Store::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/daemons/json/shapes"))
+fn store() -> ShapeStore {
+    ShapeStore::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/daemons/json/shapes"))
 }
 
 /// Runs a program on this machine and returns its standard output, which must not be empty.
@@ -45,7 +45,7 @@ fn parse(text: &str) -> Value {
 /// The samples that one scenario has collected, by the name of the output. That name begins with the command.
 struct Outputs {
     scenario: &'static str,
-    samples: BTreeMap<&'static str, Vec<Sample>>,
+    samples: BTreeMap<&'static str, Vec<JsonSample>>,
 }
 
 impl Outputs {
@@ -60,13 +60,13 @@ impl Outputs {
 
     /// Adds only what lies at or below the path `part`, for a state in which the rest depends on timing.
     fn add_part(&mut self, output: &'static str, part: &'static str, value: Value) {
-        self.samples.entry(output).or_default().push(Sample { value, part });
+        self.samples.entry(output).or_default().push(JsonSample { value, part });
     }
 
     /// Fails unless the samples have every key and type that was recorded for this scenario.
     #[track_caller]
     fn verify(self) {
-        let shapes = self.samples.iter().map(|(output, samples)| (*output, Shape::of(samples))).collect();
+        let shapes = self.samples.iter().map(|(output, samples)| (*output, JsonShape::of(samples))).collect();
         if std::env::var_os(RECORD).is_some() {
             let version = stdout(&program(), &["--version"]);
             store().record(version.split_whitespace().nth(1).unwrap(), self.scenario, &shapes);

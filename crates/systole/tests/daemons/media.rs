@@ -1,19 +1,19 @@
 //! Real daemons on every link type, on links that fail, stall or appear late, and with ping nodes.
-use crate::pair::{HARESOURCES, Member, Pair, pair_over};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair_over};
 use std::time::Instant;
-use systole_lab::status::Medium;
+use systole_lab::status::LocalLinkJson;
 
 /// Uses a deadtime that lets the addresses survive a stall, but still detects a dead link quickly.
-fn over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
+fn over(media: &str, auto_failback: &str, haresources: &str) -> TestPair {
     pair_over(media, auto_failback, haresources).with_times(5, 60)
 }
 
-fn medium(member: &Member, link: &str) -> Option<Medium> {
+fn medium(member: &TestNode, link: &str) -> Option<LocalLinkJson> {
     member.live_status().media.into_iter().find(|medium| medium.link == link)
 }
 
 /// Starts both and waits until each hears the other on `link`.
-fn meet(pair: &mut Pair, link: &str) {
+fn meet(pair: &mut TestPair, link: &str) {
     for (member, address) in [(&pair.alpha, "fd00::1/64"), (&pair.beta, "fd00::2/64")] {
         member
             .node
@@ -98,7 +98,7 @@ fn media_that_cannot_open_are_reported_and_tried_again() {
 #[test]
 fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     let mut pair = over(crate::pair::MEDIA, "on", "alpha 192.168.1.236 apache2\n");
-    let on_alpha = |pair: &Pair, line: &str| pair.alpha.node.sh(line).unwrap().ok(line).map(drop).unwrap();
+    let on_alpha = |pair: &TestPair, line: &str| pair.alpha.node.sh(line).unwrap().ok(line).map(drop).unwrap();
     on_alpha(&pair, "ip addr flush dev eth0 scope global");
     pair.alpha.start();
     pair.beta.start();
@@ -110,7 +110,7 @@ fn a_network_that_comes_after_the_daemon_is_served_and_its_cable_counts() {
     on_alpha(&pair, "ip addr add 192.168.1.1/24 brd + dev eth0");
     pair.wait("eth0 to carry beats", |pair| Ok(pair.beta.link_up("alpha", "eth0")));
     pair.settled("alpha");
-    let said = pair.alpha.said();
+    let said = pair.alpha.daemon_log();
     assert!(!said.contains("failed here") && !said.contains("could not be started here"), "{said}");
     let from = pair.alpha.node.unplug().unwrap();
     pair.page("beta", from);
@@ -137,7 +137,7 @@ fn a_stuck_serial_line_delays_no_beat_elsewhere() {
 }
 
 /// Returns true if both nodes report this state for all ping nodes.
-fn reached(pair: &Pair, alive: bool) -> bool {
+fn reached(pair: &TestPair, alive: bool) -> bool {
     let all = [&pair.alpha, &pair.beta].map(|member| member.status().pings);
     all.iter().all(|pings| pings.len() == 2 && pings.iter().all(|ping| ping.alive == alive))
 }

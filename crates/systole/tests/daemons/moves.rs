@@ -1,9 +1,9 @@
 //! Switchovers of a warm group with real daemons and Apache: no client loses a connection.
-use crate::pair::{ADDRESS, Pair, TIMEOUT, pair};
+use crate::pair::{ADDRESS, TIMEOUT, TestPair, pair};
 use rustix::process::Signal;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
-use systole_lab::{Download, Prober, require_program};
+use systole_lab::{Download, HttpProber, require_program};
 
 /// Lasts for 150 s at the pace of the slow client.
 const SIZE: usize = 30_000_000;
@@ -16,13 +16,13 @@ const SIX: Ipv6Addr = Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x236);
 const LEFT: &str = "ip route show table local proto 115 && ip -6 route show table local proto 115 && nft list tables";
 
 /// Starts a warm pair in which each node serves a different large file.
-fn warm_pair() -> Pair {
+fn warm_pair() -> TestPair {
     // The old active node answers this probe from user space for IPv6, which a busy machine delays beyond the usual 30 ms.
     // Not much longer, because each move waits for up to two thirds of it for each address family.
     warm_pair_probing_for(Duration::from_millis(1200))
 }
 
-fn warm_pair_probing_for(span: Duration) -> Pair {
+fn warm_pair_probing_for(span: Duration) -> TestPair {
     require_program("nft");
     // The busy client loads the machine, so use timeouts that neither expire an address nor declare the hands process
     // hung.
@@ -38,18 +38,18 @@ fn warm_pair_probing_for(span: Duration) -> Pair {
     pair
 }
 
-fn eager(pair: &Pair, address: IpAddr) -> Prober {
-    pair.client.probe_patiently(address, Duration::from_millis(2), TIMEOUT).unwrap()
+fn eager(pair: &TestPair, address: IpAddr) -> HttpProber {
+    pair.client.probe_with_timeout(address, Duration::from_millis(2), TIMEOUT).unwrap()
 }
 
-fn download(pair: &Pair, address: IpAddr) -> Download {
+fn download(pair: &TestPair, address: IpAddr) -> Download {
     let download = pair.client.download(address, "/large").unwrap();
     pair.wait("the download to begin", |_| Ok(download.got() > 0));
     download
 }
 
 /// Returns the client's count of retransmitted SYNs.
-fn repeated_syns(pair: &Pair) -> u64 {
+fn repeated_syns(pair: &TestPair) -> u64 {
     let counters = std::fs::read_to_string(format!("/proc/{}/net/netstat", pair.client.pid())).unwrap();
     let mut lines = counters.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
     let (names, values) = (lines.next().unwrap(), lines.next().unwrap());
@@ -57,7 +57,7 @@ fn repeated_syns(pair: &Pair) -> u64 {
 }
 
 /// Asserts that every request was answered without a retransmitted SYN, which would delay a client by a second.
-fn nothing_lost(pair: &Pair, prober: &Prober, repeated_before: u64) {
+fn nothing_lost(pair: &TestPair, prober: &HttpProber, repeated_before: u64) {
     let (all, lost) =
         prober.look(|seen| (seen.answers.len(), seen.answers.iter().filter(|answer| answer.who.is_none()).count()));
     assert!(all > 0 && lost == 0, "{lost} of {all} connections were lost\n{}", pair.logs());
@@ -117,16 +117,16 @@ fn ten_moves(address: IpAddr) {
 
 #[test]
 fn who_serves_on_without_the_address_is_not_taken_for_its_owner() {
-    all_ask_anew(ADDRESS.into());
+    flush_neighbours_while_draining(ADDRESS.into());
 }
 
 #[test]
 fn who_serves_on_without_the_ipv6_address_is_not_taken_for_its_owner() {
-    all_ask_anew(SIX.into());
+    flush_neighbours_while_draining(SIX.into());
 }
 
 /// Flushes the neighbour caches while the previously active node is still draining a download.
-fn all_ask_anew(address: IpAddr) {
+fn flush_neighbours_while_draining(address: IpAddr) {
     let pair = warm_pair();
     let repeated = repeated_syns(&pair);
     let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));

@@ -1,27 +1,27 @@
 //! Heartbeat's command-line tools on a real pair: their output and exit status with a running, stopped or frozen
 //! daemon, and the scripts in rc.d.
-use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, signal, write};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Finished, Original};
+use systole_lab::{LabOutput, LegacyHeartbeat};
 
 /// The directory of Systole's tools. The full path is needed because Heartbeat's may be installed too.
 const OURS: &str = "/opt/systole/bin";
 
 /// Exit status, standard output, standard error.
-fn ask(member: &Member, line: &str) -> (Option<i32>, String, String) {
+fn ask(member: &TestNode, line: &str) -> (Option<i32>, String, String) {
     let line = format!("{OURS}/{line}");
-    let ended: Finished = member.node.run(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
+    let ended: LabOutput = member.node.run(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
     (ended.code(), ended.out, ended.err)
 }
 
-fn says(pair: &Pair, line: &str, code: i32, out: &str) {
+fn says(pair: &TestPair, line: &str, code: i32, out: &str) {
     let (got, said, error) = ask(&pair.alpha, line);
     assert_eq!((got, said.as_str()), (Some(code), out), "{line}: {error}\n{}", pair.logs());
 }
 
 /// Asserts that a command exits with `code`, prints nothing on stdout, and prints `words` on stderr.
-fn refuses(pair: &Pair, line: &str, code: i32, words: &str) {
+fn refuses(pair: &TestPair, line: &str, code: i32, words: &str) {
     let (got, said, error) = ask(&pair.alpha, line);
     assert_eq!((got, said.as_str()), (Some(code), ""), "{line}: {error}\n{}", pair.logs());
     assert!(error.contains(words), "{line}: {error}");
@@ -49,7 +49,7 @@ fn cl_status_answers_as_it_always_did() {
     assert_eq!(ask(&pair.beta, "cl_status nodestatus alpha"), (Some(1), "dead\n".into(), String::new()));
 }
 
-fn running(pair: &Pair) {
+fn running(pair: &TestPair) {
     let version = env!("CARGO_PKG_VERSION");
     let nodes = "\nbeta\tactive\t(nodetype: normal)\n\t/dev/ttyS0\tup\n\teth0\tup\n\
                  \nalpha\tactive\t(nodetype: normal)\n\t/dev/ttyS0\tup\n\teth0\tup\n";
@@ -83,7 +83,7 @@ fn running(pair: &Pair) {
     refuses(pair, "cl_status hblinkstatus beta eth9", 13, "Cannot get heartbeat link status");
 }
 
-fn stands_still(pair: &mut Pair) {
+fn stands_still(pair: &mut TestPair) {
     pair.alpha.daemon().signal(Signal::STOP).unwrap();
     refuses(pair, "cl_status rscstatus", 12, "does not answer within 5 s");
     pair.alpha.daemon().signal(Signal::CONT).unwrap();
@@ -191,7 +191,7 @@ fn cl_respawn_starts_its_program_again_until_it_ends_as_agreed() {
 
     // On SIGTERM it stops its child as well.
     let mut respawn = pair.alpha.node.spawn("respawn", &["/opt/systole/bin/cl_respawn", "sleep", "1000"]).unwrap();
-    let sleeps = |pair: &Pair| pair.alpha.node.processes().unwrap().iter().any(|p| p.line == "sleep 1000");
+    let sleeps = |pair: &TestPair| pair.alpha.node.processes().unwrap().iter().any(|p| p.line == "sleep 1000");
     pair.wait("the program to run", |pair| Ok(sleeps(pair)));
     respawn.signal(Signal::TERM).unwrap();
     assert_eq!(respawn.wait(Duration::from_secs(60)).unwrap().and_then(|status| status.code()), Some(0));
@@ -214,7 +214,7 @@ fn scripts_of_rc_d_hear_of_the_other_node() {
 
     pair.up();
     // The local state varies, because either node may receive the other's heartbeat first.
-    let heard = |pair: &Pair, state: &str, own: &[&str]| {
+    let heard = |pair: &TestPair, state: &str, own: &[&str]| {
         let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/hook")).unwrap_or_default();
         let wanted = |own: &&str| text.lines().any(|line| line == format!("status status beta {state} {own} alpha"));
         Ok(own.iter().any(wanted))
@@ -264,13 +264,14 @@ const ALIKE: [&str; 31] = [
 
 #[test]
 fn heartbeat_s_own_cl_status_says_the_same() {
-    Original::require();
+    LegacyHeartbeat::require();
     let mut pair = pair("on", HARESOURCES);
-    Original::install(&pair.alpha.node).unwrap();
-    Original::on(&pair.alpha.node).start().unwrap();
+    LegacyHeartbeat::install(&pair.alpha.node).unwrap();
+    LegacyHeartbeat::on(&pair.alpha.node).start().unwrap();
     pair.beta.start();
-    let theirs = |pair: &Pair, line: &str| {
-        let ended = Original::on(&pair.alpha.node).cl_status(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
+    let theirs = |pair: &TestPair, line: &str| {
+        let ended =
+            LegacyHeartbeat::on(&pair.alpha.node).cl_status(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
         (ended.code(), ended.out)
     };
     pair.wait("both to see each other on both links", |pair| {
@@ -289,7 +290,7 @@ fn heartbeat_s_own_cl_status_says_the_same() {
         let (code, out, error) = ask(&pair.beta, &format!("cl_status {line}"));
         assert_eq!((code, out), theirs(&pair, line), "cl_status {line}: {error}");
     }
-    Original::on(&pair.alpha.node).stop().unwrap();
+    LegacyHeartbeat::on(&pair.alpha.node).stop().unwrap();
     // Both down.
     pair.beta.daemon().signal(Signal::TERM).unwrap();
     pair.beta.daemon().wait(Duration::from_secs(60)).unwrap().expect("a clean stop");

@@ -1,6 +1,6 @@
 //! On-call tools: one notification per event, the merged history, drills and maintenance.
-use crate::pair::{HARESOURCES, Member, Pair, pair, signal, write};
-use crate::told::{collect_notices, notices, wait_until_at_rest};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, signal, write};
+use crate::told::{collect_notifications, notifications, wait_until_at_rest};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,16 @@ fn at(told: &str, line: &str) -> usize {
 }
 
 #[test]
-fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
+fn power_failure_gives_one_notification_and_a_merged_history() {
     let mut pair = pair("off", HARESOURCES);
-    collect_notices(&mut pair);
+    collect_notifications(&mut pair);
     pair.up();
-    pair.wait("the notice of the start", |pair| Ok(!notices(&pair.alpha).is_empty()));
-    let before = notices(&pair.beta).len();
+    pair.wait("the notice of the start", |pair| Ok(!notifications(&pair.alpha).is_empty()));
+    let before = notifications(&pair.beta).len();
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
-    pair.wait("the notice of the takeover", |pair| Ok(notices(&pair.beta).len() > before));
-    let told = notices(&pair.beta).pop().unwrap();
+    pair.wait("the notice of the takeover", |pair| Ok(notifications(&pair.beta).len() > before));
+    let told = notifications(&pair.beta).pop().unwrap();
     assert!(told.starts_with("192.168.1.236: taken over by beta, as alpha is dead\n"), "{told}");
     assert!(told.contains("systemctl start systoled"), "{told}");
     let alone = pair.beta.systole(&["history"]);
@@ -32,7 +32,7 @@ fn a_power_cut_is_one_notice_and_both_nodes_tell_one_story() {
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
     pair.wait("alpha again", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-    pair.wait("the notice that it is back", |pair| Ok(notices(&pair.beta).len() == before + 2));
+    pair.wait("the notice that it is back", |pair| Ok(notifications(&pair.beta).len() == before + 2));
     let told = pair.alpha.systole(&["history"]).out;
     println!("{told}");
     let story = ["192.168.1.236 runs on alpha", "alpha is dead", "192.168.1.236 runs on beta", "beta   alpha is ready"];
@@ -45,7 +45,7 @@ const SLOW: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/begun; until [ -e /
                     stop) rm -f /run/slow /run/begun ;;\nstatus) [ -e /run/slow ] && echo running || echo stopped ;;\nesac\n";
 
 /// Waits until a drill may begin, and begins one on alpha that is killed while beta starts the group.
-fn killed(pair: &mut Pair) {
+fn killed(pair: &mut TestPair) {
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     pair.beta.sh("rm /run/go");
     let mut drill = pair.alpha.node.spawn("drill", &["systole", "drill", "--yes"]).unwrap();
@@ -57,7 +57,7 @@ fn killed(pair: &mut Pair) {
 }
 
 #[test]
-fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
+fn drill_restores_the_placement_even_if_killed() {
     let mut pair = pair("off", &format!("{} slow\n", HARESOURCES.trim_end()));
     for member in [&pair.alpha, &pair.beta] {
         write(&member.node, "resource.d/slow", SLOW, 0o755);
@@ -94,7 +94,7 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
     pair.alpha.daemon().wait(TIMEOUT).unwrap().expect("it ends");
     pair.alpha.start();
     pair.settled("alpha");
-    pair.wait("its word", |pair| Ok(pair.alpha.said().contains("A drill was interrupted")));
+    pair.wait("its word", |pair| Ok(pair.alpha.daemon_log().contains("A drill was interrupted")));
 
     // With the peer gone nothing is tried.
     pair.beta.power_cut();
@@ -107,7 +107,7 @@ fn a_drill_leaves_everything_as_it_was_whoever_kills_it() {
 fn a_drill_is_not_passed_until_the_person_has_seen_the_notice() {
     systole_lab::require_program("script");
     let mut pair = pair("off", HARESOURCES);
-    collect_notices(&mut pair);
+    collect_notifications(&mut pair);
     pair.up();
     pair.wait("a pair that may be tried", |pair| Ok(pair.alpha.systole(&["drill", "--dry-run"]).code() == Some(0)));
     let typed = "mkfifo /run/keys; exec 3<>/run/keys; printf 'y\\nn\\n' >&3";
@@ -138,24 +138,30 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
     }
 
     signal(&pair.alpha.apache(), Signal::KILL);
-    pair.wait("the word that it is left", |pair| Ok(pair.alpha.said().contains("not restarted during maintenance")));
+    pair.wait("the word that it is left", |pair| {
+        Ok(pair.alpha.daemon_log().contains("not restarted during maintenance"))
+    });
     let status = pair.alpha.systole(&["status"]);
     assert!(status.code() == Some(2) && status.out.contains("is not recovered during maintenance"), "{status:?}");
     // Cut all heartbeats, and make the service address unreachable.
     pair.alpha.node.unplug().unwrap();
     pair.cable.cut();
-    let unheard = |member: &Member| member.said().contains("failover is paused during maintenance");
+    let unheard = |member: &TestNode| member.daemon_log().contains("failover is paused during maintenance");
     pair.wait("beta alone", |pair| Ok(pair.beta.sees("alpha") == "dead" && unheard(&pair.beta)));
     let heart = pair.alpha.daemon().pid();
     signal(&[heart], Signal::KILL);
-    pair.wait("hands without heart", |pair| Ok(pair.alpha.said().contains("Services keep running without the daemon")));
+    pair.wait("hands without heart", |pair| {
+        Ok(pair.alpha.daemon_log().contains("Services keep running without the daemon"))
+    });
     // Longer than the lifetime of the address in the kernel, which follows from deadtime.
     pair.idle(2 * crate::pair::DEADTIME).unwrap();
     assert_eq!(pair.holders.now().unwrap(), ["alpha"], "{}", pair.logs());
     assert!(pair.alpha.apache().is_empty() && pair.beta.apache().is_empty(), "{}", pair.logs());
 
     pair.alpha.start();
-    pair.wait("the next hands", |pair| Ok(pair.alpha.said().contains("The process that runs the resources is ready")));
+    pair.wait("the next hands", |pair| {
+        Ok(pair.alpha.daemon_log().contains("The process that runs the resources is ready"))
+    });
     pair.alpha.node.plug().unwrap();
     pair.cable.restore();
     pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
@@ -171,12 +177,12 @@ fn during_maintenance_nothing_moves_whatever_is_done_to_the_owner() {
 #[test]
 fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_tells_people() {
     let mut pair = pair("on", HARESOURCES);
-    collect_notices(&mut pair);
+    collect_notifications(&mut pair);
     pair.up();
     wait_until_at_rest(&pair);
     // Match only titles, because the peer may mention the maintenance in the body of another notification.
     let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NO failover"));
-    let told = |member: &Member| notices(member).iter().filter(begins).count();
+    let told = |member: &TestNode| notifications(member).iter().filter(begins).count();
     let (from, apache) = (Instant::now(), pair.alpha.apache_main());
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));
     pair.wait("a notice", |pair| Ok(told(&pair.beta) == 1));
@@ -185,12 +191,12 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     pair.answering("alpha");
     pair.alpha.start();
     pair.wait("both active", |pair| Ok(pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"));
-    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.said().contains("runs on here as it was")));
+    pair.wait("alpha to have kept it", |pair| Ok(pair.alpha.daemon_log().contains("runs on here as it was")));
     assert_eq!(pair.alpha.systole(&["maintenance", "off"]).code(), Some(0));
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
-    assert_eq!((told(&pair.alpha), told(&pair.beta)), (0, 1), "{:?}", notices(&pair.alpha));
+    assert_eq!((told(&pair.alpha), told(&pair.beta)), (0, 1), "{:?}", notifications(&pair.alpha));
 }
 
 #[test]

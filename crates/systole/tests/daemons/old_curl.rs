@@ -1,14 +1,14 @@
 //! Every use of curl, tested with curl 7.61 as in Rocky Linux 8. That version can neither sign S3 requests nor write a
 //! status to stderr.
 
-use crate::http::{Server, response};
-use crate::pair::{CLIENT, HARESOURCES, Member, patient_pair};
+use crate::http::{MockHttpServer, response};
+use crate::pair::{CLIENT, HARESOURCES, TestNode, patient_pair};
 use crate::witness::{PATIENT_TIMES, THIRD, says, three};
 use std::process::Command;
 use systole_lab::{Minio, require_conda};
 
 /// Everything that curl is given is also written to /tmp/curl-input.
-fn install(member: &Member) {
+fn install(member: &TestNode) {
     let script =
         "mkdir \"$0\" && cp -a --parents bin/curl lib/lib{curl,z,ssh2,ssl,crypto,*krb5*,k5crypto,com_err}.so* \"$0\"";
     let mut copy = Command::new("bash");
@@ -35,7 +35,7 @@ fn an_object_store_works_and_its_secret_key_never_reaches_curl() {
 fn an_http_fence_works() {
     let line = format!("#@ fence beta http off=http://{CLIENT}/off is=http://{CLIENT}/is expect=OFF");
     let pair = patient_pair("off", HARESOURCES).with_line(&line);
-    let _plug = Server::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
+    let _plug = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
     install(&pair.alpha);
     says(&pair.alpha, &["fence", "test", "beta", "--ask-only"], 0, "beta is on");
     pair.alpha.sh("test -s /tmp/curl-input");
@@ -45,7 +45,7 @@ fn an_http_fence_works() {
 fn a_notification_that_has_arrived_is_not_sent_again() {
     let mut pair = patient_pair("off", HARESOURCES).with_times(3, 60);
     pair.alpha.sh(&format!("echo '#@ notify http://{CLIENT}/hook' >>/etc/ha.d/ha.cf"));
-    let hook = Server::start(pair.client.pid(), 80, |_| Some(response(200, "")));
+    let hook = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "")));
     let posts = || -> Vec<String> {
         hook.requests().into_iter().filter(|request| request.method == "POST").map(|request| request.body).collect()
     };
@@ -57,6 +57,6 @@ fn a_notification_that_has_arrived_is_not_sent_again() {
     pair.beta.start();
     pair.wait("the next notification", |_| Ok(posts().len() > 1));
     assert_ne!(posts()[0], posts()[1], "{}", pair.logs());
-    assert!(!pair.alpha.said().contains("curl"), "{}", pair.logs());
+    assert!(!pair.alpha.daemon_log().contains("curl"), "{}", pair.logs());
     pair.alpha.sh("test -s /tmp/curl-input");
 }

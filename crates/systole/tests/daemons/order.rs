@@ -1,6 +1,6 @@
 //! The stop order on a real pair: resources stop in reverse and the address goes last, unless another node already has
 //! it.
-use crate::pair::{Lifetime, Pair, TIMEOUT, pair, pair_over, patient_pair, signal, write};
+use crate::pair::{Lifetime, TIMEOUT, TestPair, pair, pair_over, patient_pair, signal, write};
 use rustix::process::Signal;
 use std::path::Path;
 
@@ -13,19 +13,19 @@ const SHOP: &str = "#!/bin/sh\ncase $1 in\nstart) touch /run/shop;;\n\
                     stop) touch /var/stopping; until [ -e /var/may-stop ]; do sleep 0.05; done; rm -f /run/shop;;\n\
                     status) [ -e /run/shop ] && echo running || echo stopped;;\nesac\n";
 
-fn up_with_shop(mut pair: Pair) -> Pair {
+fn up_with_shop(mut pair: TestPair) -> TestPair {
     pair.write("resource.d/shop", SHOP, 0o755);
     pair.up();
     pair.wait("all of the group to run", |pair| Ok(pair.alpha.status().group().here == "running"));
     pair
 }
 
-fn wait_for_the_stop(pair: &Pair) {
+fn wait_for_the_stop(pair: &TestPair) {
     pair.wait("the stop of the shop to begin", |pair| Ok(pair.alpha.node.disk("/var/stopping").exists()));
 }
 
 /// Asserts that alpha, having lost a split brain, removes its address before it stops its first service.
-fn alpha_gives_way(pair: &Pair) {
+fn alpha_gives_way(pair: &TestPair) {
     wait_for_the_stop(pair);
     assert_eq!(pair.alpha.lifetime(), Lifetime::Absent, "{}", pair.logs());
     pair.settled("beta");
@@ -75,7 +75,7 @@ fn in_a_planned_stop_the_address_stays_until_its_turn_however_long_a_service_tak
 }
 
 /// Returns alpha's routes without their source addresses.
-fn routes(pair: &Pair) -> Vec<String> {
+fn routes(pair: &TestPair) -> Vec<String> {
     let shown = pair.alpha.sh("ip route show");
     let bare = |line: &str| line.split(" src ").next().unwrap_or_default().trim().to_owned();
     shown.lines().map(bare).collect()
@@ -97,14 +97,14 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     let before = routes(&pair);
     assert_eq!(before.len(), 2, "{before:?}");
     pair.up();
-    let speaks = |pair: &Pair| pair.alpha.node.run(&["ip", "route", "show", "default"]).unwrap().out;
+    let speaks = |pair: &TestPair| pair.alpha.node.run(&["ip", "route", "show", "default"]).unwrap().out;
     assert!(speaks(&pair).contains("src 192.168.1.236"), "{}\n{}", speaks(&pair), pair.logs());
     // Kill only the heart process: the hands process stops the script and then releases the address.
     signal(&[pair.alpha.daemon().pid()], Signal::KILL);
     pair.settled("beta");
     pair.wait("hands to have ended", |pair| Ok(pair.alpha.hands().is_empty()));
     assert_eq!(routes(&pair), before, "{}", pair.logs());
-    assert!(!pair.alpha.said().contains("was removed with its source address"), "{}", pair.alpha.said());
+    assert!(!pair.alpha.daemon_log().contains("was removed with its source address"), "{}", pair.alpha.daemon_log());
     // Next, kill both processes.
     pair.alpha.start();
     pair.both_active();
@@ -122,11 +122,11 @@ fn routes_that_a_script_set_outlive_a_killed_daemon() {
     pair.wait("the routes", |pair| Ok(routes(pair) == before));
     // Its log comes a moment after.
     let told = "was removed with its source address 192.168.1.236; restored it";
-    pair.wait("the log to say so", |pair| Ok(pair.alpha.said().contains(told)));
+    pair.wait("the log to say so", |pair| Ok(pair.alpha.daemon_log().contains(told)));
 }
 
 /// Counts the occurrences of `line` in the trace of alpha's scripts.
-fn asked(pair: &Pair, line: &str) -> usize {
+fn asked(pair: &TestPair, line: &str) -> usize {
     let text = std::fs::read_to_string(pair.alpha.node.disk("/var/log/trace")).unwrap_or_default();
     text.lines().filter(|said| *said == line).count()
 }

@@ -5,7 +5,9 @@ mod checks;
 use crate::asked;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Finished, Logs, Node, Process, Seen, Status, Stop, Turn, Wiring};
+use systole_lab::{
+    LabNode, LabOutput, LabProcess, LabProcessInfo, Logs, PairOptions, StatusJson, StopSignal, TestPermit,
+};
 
 pub use checks::Lifetime;
 pub use systole_lab::{ADDRESS, CLIENT, signal};
@@ -19,15 +21,15 @@ const ASKED: u32 = 50;
 
 pub const HARESOURCES: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 
-pub struct Pair<M = Member> {
-    inner: systole_lab::Pair<M>,
+pub struct TestPair<M = TestNode> {
+    inner: systole_lab::LabPair<M>,
     /// The number of responses that make up one second of steady service.
     steady: usize,
-    _turn: Option<Turn>,
+    _turn: Option<TestPermit>,
 }
 
-pub struct Member {
-    inner: systole_lab::Member,
+pub struct TestNode {
+    inner: systole_lab::DaemonNode,
     record: bool,
     /// The value of `SYSTOLE_TEST_TIMERS` for its daemon.
     timers: String,
@@ -50,45 +52,45 @@ macro_rules! wraps {
     };
 }
 pub(crate) use wraps;
-wraps!(Pair<M>, systole_lab::Pair<M>);
-wraps!(Member, systole_lab::Member);
+wraps!(TestPair<M>, systole_lab::LabPair<M>);
+wraps!(TestNode, systole_lab::DaemonNode);
 
 /// The heartbeat links of the tutorial.
 pub const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
 
 /// A pair with its files written and nothing started.
-pub fn pair(auto_failback: &str, haresources: &str) -> Pair {
+pub fn pair(auto_failback: &str, haresources: &str) -> TestPair {
     pair_over(MEDIA, auto_failback, haresources)
 }
 
 /// A pair for tests that do not wait for deadtime. Its addresses last 8 s; those of [`pair`] last a second, so a stall of the
 /// machine under the lab makes them expire.
-pub fn patient_pair(auto_failback: &str, haresources: &str) -> Pair {
+pub fn patient_pair(auto_failback: &str, haresources: &str) -> TestPair {
     pair(auto_failback, haresources).with_times(10, 60)
 }
 
 /// Like [`pair`], with other heartbeat links.
-pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> Pair {
-    Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
+pub fn pair_over(media: &str, auto_failback: &str, haresources: &str) -> TestPair {
+    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| equipped(node, &ha_cf(media, auto_failback), haresources))
 }
 
 /// Like [`pair`], with a custom ha.cf and the default group.
-pub fn pair_with(ha_cf: &str) -> Pair {
-    Pair::new(Some(Turn::take()), TIMEOUT, |node| equipped(node, ha_cf, HARESOURCES))
+pub fn pair_with(ha_cf: &str) -> TestPair {
+    TestPair::new(Some(TestPermit::take()), TIMEOUT, |node| equipped(node, ha_cf, HARESOURCES))
 }
 
 /// Creates one of several pairs for a test that runs alone, with `second` client requests per second.
-pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> Pair {
-    let mut pair = Pair::new(None, TIMEOUT, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
+pub fn one_of_many(auto_failback: &str, haresources: &str, second: u32) -> TestPair {
+    let mut pair = TestPair::new(None, TIMEOUT, |node| equipped(node, &ha_cf(MEDIA, auto_failback), haresources));
     pair.browse(Duration::from_secs(1) / second).unwrap();
-    Pair { steady: second as usize, ..pair }
+    TestPair { steady: second as usize, ..pair }
 }
 
-fn equipped(node: Node, ha_cf: &str, haresources: &str) -> Member {
+fn equipped(node: LabNode, ha_cf: &str, haresources: &str) -> TestNode {
     write(&node, "ha.cf", ha_cf, 0o644);
     write(&node, "haresources", haresources, 0o644);
     write(&node, "authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n", 0o600);
-    Member::new(node)
+    TestNode::new(node)
 }
 
 fn ha_cf(media: &str, auto_failback: &str) -> String {
@@ -99,7 +101,7 @@ fn ha_cf(media: &str, auto_failback: &str) -> String {
 }
 
 /// Writes a file into the machine's /etc/ha.d.
-pub fn write(node: &Node, name: &str, text: &str, mode: u32) {
+pub fn write(node: &LabNode, name: &str, text: &str, mode: u32) {
     node.write(name, text, mode).unwrap();
 }
 
@@ -107,7 +109,7 @@ pub fn kill(pid: u32) {
     assert!(signal(&[pid], Signal::KILL), "there is no process {pid}");
 }
 
-impl Pair {
+impl TestPair {
     /// Starts both daemons, and waits until alpha serves.
     pub fn up(&mut self) {
         self.alpha.start();
@@ -135,7 +137,7 @@ impl Pair {
     }
 
     /// Replaces deadtime and initdead, in seconds, before the daemons start. Warntime becomes half of deadtime.
-    pub fn with_times(self, deadtime: u64, initdead: u64) -> Pair {
+    pub fn with_times(self, deadtime: u64, initdead: u64) -> TestPair {
         let stays = |line: &&str| !["warntime ", "deadtime ", "initdead "].iter().any(|word| line.starts_with(word));
         self.edit(|text| {
             let rest: String = text.split_inclusive('\n').filter(stays).collect();
@@ -145,7 +147,7 @@ impl Pair {
     }
 
     /// Adds a line to ha.cf before the daemons start.
-    pub fn with_line(self, line: &str) -> Pair {
+    pub fn with_line(self, line: &str) -> TestPair {
         self.edit(|text| format!("{text}{line}\n"));
         self
     }
@@ -165,12 +167,17 @@ impl Pair {
     }
 }
 
-impl<M: Logs> Pair<M> {
-    pub fn new(turn: Option<Turn>, patience: Duration, mut equip: impl FnMut(Node) -> M) -> Pair<M> {
-        let wiring = Wiring { program: Some(env!("CARGO_BIN_EXE_systole").as_ref()), patience, ..Wiring::default() };
-        let mut inner = systole_lab::Pair::new(&Stop::new().unwrap(), &wiring, |node| Ok(equip(node))).unwrap();
+impl<M: Logs> TestPair<M> {
+    pub fn new(turn: Option<TestPermit>, patience: Duration, mut equip: impl FnMut(LabNode) -> M) -> TestPair<M> {
+        let wiring = PairOptions {
+            program: Some(env!("CARGO_BIN_EXE_systole").as_ref()),
+            timeout: patience,
+            ..PairOptions::default()
+        };
+        let mut inner =
+            systole_lab::LabPair::new(&StopSignal::new().unwrap(), &wiring, |node| Ok(equip(node))).unwrap();
         inner.browse(Duration::from_secs(1) / ASKED).unwrap();
-        Pair { inner, steady: ASKED as usize, _turn: turn }
+        TestPair { inner, steady: ASKED as usize, _turn: turn }
     }
 
     /// Waits until `condition` holds; a failure shows what both daemons said.
@@ -226,19 +233,19 @@ impl<M: Logs> Pair<M> {
 
     /// Asserts that two nodes never held the address at once since `from`.
     pub fn never_two(&self, from: Instant) {
-        assert_eq!(self.two_since(from).unwrap(), Duration::ZERO, "{}", self.logs());
+        assert_eq!(self.split_brain_since(from).unwrap(), Duration::ZERO, "{}", self.logs());
     }
 }
 
-impl Logs for Member {
+impl Logs for TestNode {
     fn logs(&self) -> String {
-        format!("--- {}\n{}", self.name(), self.said())
+        format!("--- {}\n{}", self.name(), self.daemon_log())
     }
 }
 
-impl Member {
-    pub fn new(node: Node) -> Member {
-        Member { inner: systole_lab::Member::new(node), record: false, timers: String::new() }
+impl TestNode {
+    pub fn new(node: LabNode) -> TestNode {
+        TestNode { inner: systole_lab::DaemonNode::new(node), record: false, timers: String::new() }
     }
 
     pub fn start(&mut self) {
@@ -252,7 +259,7 @@ impl Member {
     pub fn stop(&mut self) {
         self.daemon().signal(Signal::TERM).unwrap();
         let status = self.daemon().wait(TIMEOUT).unwrap();
-        assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", self.said());
+        assert!(status.is_some_and(|status| status.success()), "{status:?}\n{}", self.daemon_log());
     }
 
     /// Cuts the power, and returns the time.
@@ -260,11 +267,11 @@ impl Member {
         self.node.power_cut().unwrap()
     }
 
-    pub fn daemon(&mut self) -> &mut Process {
+    pub fn daemon(&mut self) -> &mut LabProcess {
         self.daemon.as_mut().unwrap()
     }
 
-    pub fn systole(&self, words: &[&str]) -> Finished {
+    pub fn systole(&self, words: &[&str]) -> LabOutput {
         self.command(words).unwrap()
     }
 
@@ -275,7 +282,7 @@ impl Member {
     }
 
     /// Breaks or repairs Apache's configuration.
-    pub fn spoil(&self, spoilt: bool) {
+    pub fn break_apache(&self, spoilt: bool) {
         let file = self.node.disk("/etc/apache2/ports.conf");
         let good = std::fs::read_to_string(&file).unwrap().replace("\nNonsense on\n", "");
         std::fs::write(&file, if spoilt { format!("{good}\nNonsense on\n") } else { good }).unwrap();
@@ -303,8 +310,8 @@ impl Member {
     }
 
     /// Returns the daemon's raw status, which is empty if it does not respond.
-    pub fn status(&self) -> Status {
-        Status::read(&asked::status(&self.node)).unwrap()
+    pub fn status(&self) -> StatusJson {
+        StatusJson::read(&asked::status(&self.node)).unwrap()
     }
 
     /// Returns the output of `systole status --json`, which adds findings and the protection level.
@@ -314,11 +321,11 @@ impl Member {
 
     /// Process ids of the Apache here.
     pub fn apache(&self) -> Vec<u32> {
-        self.node.pids(Seen::is_apache).unwrap()
+        self.node.pids(LabProcessInfo::is_apache).unwrap()
     }
 
     /// Returns the pid of the hands process, if it is running.
     pub fn hands(&self) -> Vec<u32> {
-        self.node.pids(Seen::is_hands).unwrap()
+        self.node.pids(LabProcessInfo::is_hands).unwrap()
     }
 }

@@ -1,30 +1,30 @@
 //! Peers with a wrong key, an incompatible version or a one-way link. `status` names them, and their groups do not fail
 //! over.
 use crate::hostile::frames::{frame, sha1};
-use crate::pair::{HARESOURCES, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, write};
 use std::time::Instant;
-use systole_core::{Body, Generation, Message, NodeName, NodeState, Sequence, Uuid};
+use systole_core::{Generation, Message, MessageBody, NodeName, NodeState, Sequence, Uuid};
 use systole_wire::encode_net;
 
 const NONE: [u32; 0] = [];
 
 /// A node that has never understood its peer decides after initdead.
-fn impatient_pair() -> Pair {
+fn impatient_pair() -> TestPair {
     pair("on", HARESOURCES).with_times(6, 6)
 }
 
-fn has(member: &Member, other: &str, word: &str) -> bool {
+fn has(member: &TestNode, other: &str, word: &str) -> bool {
     member.status().node(other).named.iter().any(|state| state == word || state.get(word).is_some())
 }
 
-fn waits_for_peer_with_wrong_key(pair: &Pair, member: &Member) {
+fn waits_for_peer_with_wrong_key(pair: &TestPair, member: &TestNode) {
     pair.wait("the wrong key and the live service as the reason", |_| {
         let why = member.why();
         Ok(why.contains("uses a different authentication key") && why.contains("(the service responds)"))
     });
 }
 
-fn key(member: &Member, secret: &str) {
+fn key(member: &TestNode, secret: &str) {
     write(&member.node, "authkeys", &format!("auth 1\n1 sha1 {secret}\n"), 0o600);
 }
 
@@ -100,12 +100,12 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
         page.contains("node beta does not receive our heartbeats, although we receive its own; check its firewall"),
         "{page}"
     );
-    pair.wait("the log to say it", |pair| Ok(pair.alpha.said().contains("is heard but does not hear us")));
+    pair.wait("the log to say it", |pair| Ok(pair.alpha.daemon_log().contains("is heard but does not hear us")));
     pair.settled("alpha");
     assert_eq!(pair.beta.node.sh("nft delete table ip deaf").unwrap().code(), Some(0));
     pair.cable.restore();
     pair.both_active();
-    pair.wait("alpha to say that it is over", |pair| Ok(pair.alpha.said().contains("Node beta hears us again.")));
+    pair.wait("alpha to say that it is over", |pair| Ok(pair.alpha.daemon_log().contains("Node beta hears us again.")));
     assert!(pair.alpha.live_status().node("beta").named.is_empty());
     pair.undisturbed("alpha", from);
 }
@@ -113,7 +113,7 @@ fn a_node_that_does_not_hear_us_is_named_and_nothing_moves() {
 #[test]
 fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nobody_has() {
     let mut pair = impatient_pair();
-    let stranger = pair.lab.stranger("192.168.1.2/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.2/24").unwrap();
     let from = Instant::now();
     pair.alpha.start();
     let beat = Message {
@@ -123,19 +123,19 @@ fn a_version_that_cannot_be_read_is_named_and_keeps_nobody_from_serving_what_nob
         to_uuid: None,
         generation: Some(Generation(5)),
         sequence: Some(Sequence(5)),
-        body: Body::Status { state: NodeState::Active, deadtime_ms: Some(2000), flow_control: true, beat: None },
+        body: MessageBody::Status { state: NodeState::Active, deadtime_ms: Some(2000), flow_control: true, beat: None },
     };
     let unreadable = encode_net(&frame(&beat, &[("sy", "1 what=this")]), &sha1(1));
     pair.wait("alpha to name it", |pair| {
-        stranger.shout(&unreadable)?;
+        stranger.broadcast(&unreadable)?;
         Ok(has(&pair.alpha, "beta", "wrong-version"))
     });
     pair.wait("alpha to serve all the same", |pair| {
-        stranger.shout(&unreadable)?;
+        stranger.broadcast(&unreadable)?;
         Ok(pair.holders.now()? == ["alpha"])
     });
     pair.wait("the status to explain it", |pair| {
-        stranger.shout(&unreadable)?;
+        stranger.broadcast(&unreadable)?;
         let page = pair.alpha.systole(&["status"]).out;
         Ok(page.contains("uses an incompatible protocol version on eth0")
             && page.contains("Install the same version on both nodes"))

@@ -1,15 +1,15 @@
 //! A series of failures as an operator sees them in a browser. Each step saves screenshots, the accessibility tree and
 //! the notifications. `make pictures` uses it for the manual.
 
-use crate::browser::{Browser, WORD, serve};
-use crate::pair::{HARESOURCES, Pair, pair_over};
+use crate::browser::{Browser, TOKEN, serve};
+use crate::pair::{HARESOURCES, TestPair, pair_over};
 use std::time::Instant;
 
 const SERVICE: &str = "192.168.1.236";
 const BETA: &str = "192.168.1.2";
 const NOTICE: &str = "#!/bin/sh\necho \"$(date +%T) $HA_TEXT\" >>/var/notices\n";
 
-fn new(lines: &str, more_groups: &str) -> (Pair, Browser) {
+fn new(lines: &str, more_groups: &str) -> (TestPair, Browser) {
     let groups = format!("{more_groups}{HARESOURCES}#@ name=shop\n");
     let mut pair = pair_over(&format!("{lines}bcast eth0\nserial /dev/ttyS0\n"), "off", &groups);
     pair.edit(|text| text.replace("initdead 4", "initdead 30"));
@@ -20,17 +20,17 @@ fn new(lines: &str, more_groups: &str) -> (Pair, Browser) {
 }
 
 fn visit(browser: &Browser, address: &str) {
-    browser.go(&format!("http://{address}:6940/?token={WORD}"));
+    browser.go(&format!("http://{address}:6940/?token={TOKEN}"));
 }
 
-fn notices(pair: &Pair) -> String {
+fn notices(pair: &TestPair) -> String {
     pair.both()
         .map(|member| std::fs::read_to_string(member.node.disk("/var/notices")).unwrap_or_default())
         .join("---\n")
 }
 
 /// Waits until the first screen shows `says` and a notification contains `told`, then saves both.
-fn step(pair: &Pair, browser: &Browser, name: &str, says: &[&str], told: &str) {
+fn step(pair: &TestPair, browser: &Browser, name: &str, says: &[&str], told: &str) {
     let begun = Instant::now();
     browser.shows(pair, says);
     println!("{name}: on the page after {:.1?}", begun.elapsed());
@@ -40,14 +40,14 @@ fn step(pair: &Pair, browser: &Browser, name: &str, says: &[&str], told: &str) {
     let keep = |end: &str, bytes: &[u8]| std::fs::write(format!("{directory}/{name}{end}"), bytes).unwrap();
     for (width, scheme) in [(1280, "light"), (360, "dark"), (360, "light")] {
         browser.look_like(width, scheme);
-        keep(&format!("-{width}-{scheme}.png"), &browser.picture());
+        keep(&format!("-{width}-{scheme}.png"), &browser.screenshot());
     }
     keep(".txt", [browser.tree(), notices(pair)].join("\n").as_bytes());
 }
 
-fn break_apache(pair: &Pair) {
+fn break_apache(pair: &TestPair) {
     for member in [&pair.beta, &pair.alpha] {
-        member.spoil(true);
+        member.break_apache(true);
     }
     for member in pair.both() {
         member.node.sh("kill $(pidof apache2)").unwrap();
@@ -70,7 +70,7 @@ fn a_power_cut_and_then_a_shop_that_fails_everywhere() {
     step(&pair, &browser, "no-address", &["No answer", "Page of beta"], "shop is down");
     visit(&browser, BETA);
     step(&pair, &browser, "nobody", &["shop is down", "Syntax error"], "");
-    pair.both().into_iter().for_each(|member| member.spoil(false));
+    pair.both().into_iter().for_each(|member| member.break_apache(false));
     step(&pair, &browser, "mended", &["shop runs on"], "shop runs again");
 }
 
@@ -119,7 +119,7 @@ fn the_last_of_fifty_groups_fails() {
     let _page = serve(&pair, &pair.beta);
     visit(&browser, BETA);
     step(&pair, &browser, "fifty", &["50 groups run on alpha"], "");
-    pair.beta.spoil(true);
+    pair.beta.break_apache(true);
     pair.alpha.power_cut();
     step(&pair, &browser, "fifty-one-down", &["shop is down", "cannot start it"], "and 47 more: taken over");
 }

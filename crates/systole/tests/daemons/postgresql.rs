@@ -12,7 +12,7 @@ mod systole;
 use crate::pair::{ADDRESS, signal};
 use rustix::process::Signal;
 pub use site::version;
-use site::{ALPHA, BETA, Site};
+use site::{ALPHA, BETA, DatabaseSite};
 use std::time::Instant;
 use systole::{Systole, copy, psql};
 
@@ -25,24 +25,24 @@ pub fn driver() -> std::path::PathBuf {
 
 /// Asserts that the node serves the clients and has every committed row.
 #[track_caller]
-fn serves_all(site: &Site, machine: usize) {
+fn serves_all(site: &DatabaseSite, machine: usize) {
     site.wait("the address there", || site.pair.holders.now().unwrap() == [site.at(machine).name()]);
     site.goes_on();
     assert_eq!((site.rows().missing(ADDRESS).unwrap(), site.rows().twice()), (0, 0), "{}", site.logs());
 }
 
 /// Returns the identity of the data directory, which changes with a base backup.
-fn landmark(site: &Site, machine: usize) -> String {
+fn landmark(site: &DatabaseSite, machine: usize) -> String {
     site.at(machine).sh(&format!("stat -c '%i %W' /var/lib/postgresql/{}/main", version()))
 }
 
-fn timed(site: &Site, what: &str, from: Instant) {
+fn timed(site: &DatabaseSite, what: &str, from: Instant) {
     println!("{what}: no row for {:.3?}", site.rows().longest_wait(from));
 }
 
 #[test]
 fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
-    let mut site = Site::new(&Systole::Mounted);
+    let mut site = DatabaseSite::new(&Systole::Mounted);
     let (begun, before) = (Instant::now(), [ALPHA, BETA].map(|machine| landmark(&site, machine)));
     for (from, to) in [(ALPHA, BETA), (BETA, ALPHA)] {
         let asked = Instant::now();
@@ -74,10 +74,10 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
 
 #[test]
 fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
-    let site = Site::new(&Systole::Seldom);
+    let site = DatabaseSite::new(&Systole::HourlyMonitor);
     let killed = Instant::now();
     assert!(signal(&site.at(ALPHA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
-    site.wait("its failure", || site.at(ALPHA).said().contains("status reports that it is not running"));
+    site.wait("its failure", || site.at(ALPHA).daemon_log().contains("status reports that it is not running"));
     site.heals();
     serves_all(&site, site.writer());
     timed(&site, "server of the writer killed", killed);
@@ -89,7 +89,7 @@ fn a_killed_writer_is_noticed_between_two_looks_at_its_status() {
 
 #[test]
 fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
-    let mut site = Site::new(&Systole::Mounted);
+    let mut site = DatabaseSite::new(&Systole::Mounted);
     let before = landmark(&site, ALPHA);
     // Write a change that only alpha has, without a synchronous commit.
     psql(&site, ALPHA, "checkpoint");
@@ -111,7 +111,7 @@ fn after_a_power_cut_the_old_writer_comes_back_by_a_rewind() {
 
 #[test]
 fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside() {
-    let mut site = Site::new(&Systole::Mounted);
+    let mut site = DatabaseSite::new(&Systole::Mounted);
     site.power_cut(BETA);
     serves_all(&site, ALPHA);
     let cut = site.power_cut(ALPHA);
@@ -143,7 +143,7 @@ fn an_outdated_copy_serves_only_by_a_persons_word_and_what_it_lacks_is_set_aside
 
 #[test]
 fn without_a_witness_the_death_of_the_writer_waits_for_a_person() {
-    let mut site = Site::new(&Systole::Unwitnessed);
+    let mut site = DatabaseSite::new(&Systole::Unwitnessed);
     let cut = site.power_cut(ALPHA);
     site.wait("beta to say what a person can do", || {
         site.at(BETA).sees("alpha") == "dead" && site.at(BETA).systole(&["status"]).out.contains("takeover")

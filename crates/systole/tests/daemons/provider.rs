@@ -1,7 +1,7 @@
 //! Tests the script in docs/providers.md against a mock provider that routes a floating address by API.
 
 use crate::documents::{blocks, document};
-use crate::pair::{CLIENT, Pair, TIMEOUT, pair_over, write};
+use crate::pair::{CLIENT, TIMEOUT, TestPair, pair_over, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -91,7 +91,7 @@ impl Provider {
 }
 
 /// A pair with the files of the page. Only the API's host differs.
-fn rented() -> Pair {
+fn rented() -> TestPair {
     systole_lab::require_program("curl");
     let page = document("docs/providers.md");
     let block = |word| blocks(&page, word).concat();

@@ -1,21 +1,21 @@
 //! Ping nodes on a real pair: a lasting difference in reachability moves the group, and a loss on both nodes does not.
-use crate::pair::{HARESOURCES, Member, Pair, pair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, patient_pair};
 use std::time::{Duration, Instant};
 
 const DEAF: &str = "nft 'add table ip noping; add chain ip noping in { type filter hook input priority 0; }; \
                     add rule ip noping in icmp type echo-reply drop'";
 
-fn watched() -> Pair {
+fn watched() -> TestPair {
     systole_lab::require_program("nft");
     // A failback waits for two deadtimes, so deadtime is short, and the address must not depend on it.
     pair("on", HARESOURCES).with_line("ping 192.168.1.100\ndeadping 2\n#@ expire off")
 }
 
-fn reaches(member: &Member) -> bool {
+fn reaches(member: &TestNode) -> bool {
     member.live_status().pings.first().is_some_and(|ping| ping.alive)
 }
 
-fn lose(member: &Member, lost: bool) {
+fn lose(member: &TestNode, lost: bool) {
     let command = if lost { DEAF } else { "nft delete table ip noping" };
     let done = member.node.sh(command).unwrap();
     assert_eq!(done.code(), Some(0), "{}", done.err);
@@ -61,8 +61,8 @@ fn what_both_lose_moves_nothing() {
     pair.undisturbed("alpha", from);
 }
 
-fn unanswered(member: &Member) -> bool {
-    member.live_status().rivals.iter().any(|rival| rival.unanswered)
+fn unanswered(member: &TestNode) -> bool {
+    member.live_status().address_conflicts.iter().any(|rival| rival.unanswered)
 }
 
 #[test]

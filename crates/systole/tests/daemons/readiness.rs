@@ -4,13 +4,13 @@ mod servers;
 mod standby;
 mod systemd;
 
-use crate::pair::{CLIENT, HARESOURCES, Member, Pair, pair_over, patient_pair};
+use crate::pair::{CLIENT, HARESOURCES, TestNode, TestPair, pair_over, patient_pair};
 use crate::told::wait_until_at_rest;
 use std::time::{Duration, Instant};
 
 const ROUND: Duration = Duration::from_millis(250);
 
-fn started(mut pair: Pair) -> Pair {
+fn started(mut pair: TestPair) -> TestPair {
     systole_lab::require_program("nft");
     pair.set_timer("readiness-round", ROUND);
     pair.up();
@@ -18,12 +18,12 @@ fn started(mut pair: Pair) -> Pair {
 }
 
 /// The number of addresses at which that port counts.
-fn counting(member: &Member, port: u16) -> usize {
+fn counting(member: &TestNode, port: u16) -> usize {
     let file = std::fs::read_to_string(member.node.disk("/var/lib/heartbeat/ports")).unwrap_or_default();
     file.matches(&format!("\"target\":{port},")).count()
 }
 
-fn wait_until_counted(pair: &Pair, port: u16, addresses: usize) {
+fn wait_until_counted(pair: &TestPair, port: u16, addresses: usize) {
     pair.wait(&format!("port {port} to count"), |pair| {
         Ok(pair.both().map(|node| counting(node, port)) == [addresses; 2])
     });
@@ -31,7 +31,7 @@ fn wait_until_counted(pair: &Pair, port: u16, addresses: usize) {
 
 /// Waits until `status` is degraded with these words, and returns it.
 #[track_caller]
-fn degraded(pair: &Pair, member: &Member, words: &str) -> String {
+fn degraded(pair: &TestPair, member: &TestNode, words: &str) -> String {
     let shown = pair.until(&format!("{} to show {words:?}", member.name()), |_| {
         let status = member.systole(&["status"]);
         Ok((status.code() == Some(1) && status.out.contains(words)).then_some(status.out))
@@ -39,22 +39,22 @@ fn degraded(pair: &Pair, member: &Member, words: &str) -> String {
     shown.unwrap_or_else(|error| panic!("{}\n{error:#}", member.systole(&["status"]).out))
 }
 
-fn both_degraded(pair: &Pair, words: &str) {
+fn both_degraded(pair: &TestPair, words: &str) {
     pair.both().into_iter().for_each(|member| drop(degraded(pair, member, words)));
 }
 
-fn both_healthy(pair: &Pair) {
+fn both_healthy(pair: &TestPair) {
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
 }
 
-fn filter(member: &Member, rule: &str) {
+fn filter(member: &TestNode, rule: &str) {
     member.sh(&format!(
         "nft 'add table inet f; add chain inet f i {{ type filter hook input priority 0; }}; add rule inet f i {rule}'"
     ));
 }
 
 /// Waits until the first counter of that node's filter has seen this many more packets.
-fn wait_for_packets(pair: &Pair, member: &Member, more: u64) {
+fn wait_for_packets(pair: &TestPair, member: &TestNode, more: u64) {
     let count = || {
         let rules = member.sh("nft list table inet f");
         rules.split_whitespace().skip_while(|word| *word != "packets").nth(1).unwrap().parse::<u64>().unwrap()
@@ -118,11 +118,11 @@ fn a_drill_fails_on_a_firewall_that_drops_the_port() {
 }
 
 /// Returns a running pair whose service network carries no heartbeats.
-fn with_separate_heartbeat_link() -> Pair {
+fn with_separate_heartbeat_link() -> TestPair {
     let mut pair = pair_over("bcast eth1\n", "off", HARESOURCES).with_times(10, 60);
     let cable = pair.lab.direct_cable().unwrap();
-    pair.alpha.node.wire(cable.end(0, "10.0.0.1/24")).unwrap();
-    pair.beta.node.wire(cable.end(1, "10.0.0.2/24")).unwrap();
+    pair.alpha.node.connect_direct(cable.end(0, "10.0.0.1/24")).unwrap();
+    pair.beta.node.connect_direct(cable.end(1, "10.0.0.2/24")).unwrap();
     let pair = started(pair);
     wait_until_counted(&pair, 80, 1);
     pair
@@ -160,7 +160,7 @@ fn a_vpn_route_that_takes_the_answers_is_found_except_in_maintenance() {
     both_degraded(&pair, words);
     wait_until_at_rest(&pair);
     pair.alpha.sh("systole maintenance on");
-    let shows = |member: &Member| member.systole(&["status"]).out.contains(words);
+    let shows = |member: &TestNode| member.systole(&["status"]).out.contains(words);
     pair.wait("the probe to pause", |pair| Ok(!pair.both().into_iter().any(shows)));
 }
 

@@ -1,11 +1,11 @@
 //! Addresses and routes that another program adds or removes are repaired and logged, up to a limit.
-use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, patient_pair};
 use std::time::Instant;
 
 const DEL: &str = "ip addr del 192.168.1.236/24 dev eth0";
 const ADD: &str = "ip addr add 192.168.1.236/24 dev eth0";
 
-fn has_it(member: &Member) -> bool {
+fn has_it(member: &TestNode) -> bool {
     member.sh("ip addr show eth0").contains("192.168.1.236/")
 }
 
@@ -28,7 +28,7 @@ fn an_address_that_is_removed_again_and_again_counts_and_moves_in_the_end() {
     let from = Instant::now();
     pair.wait("a failure that counts", |pair| {
         let _ = pair.alpha.node.sh(&format!("{DEL} 2>/dev/null"))?;
-        Ok(pair.alpha.said().contains("restart 1 of 1"))
+        Ok(pair.alpha.daemon_log().contains("restart 1 of 1"))
     });
     pair.wait("the move", |pair| {
         let _ = pair.alpha.node.sh(&format!("{DEL} 2>/dev/null"))?;
@@ -46,7 +46,8 @@ fn an_address_that_somebody_adds_to_the_standby_is_removed_and_then_makes_it_unf
     pair.up();
     for count in 1..=3 {
         pair.beta.sh(ADD);
-        let told = |member: &Member| member.said().matches("another program added 192.168.1.236 to this node").count();
+        let told =
+            |member: &TestNode| member.daemon_log().matches("another program added 192.168.1.236 to this node").count();
         pair.wait("it to be removed, and told", |pair| Ok(!has_it(&pair.beta) && told(&pair.beta) == count));
     }
     assert_eq!(pair.beta.live_status().group().fitness, "fit");
@@ -70,7 +71,7 @@ fn lost_routes_are_named_and_that_of_the_address_is_put_back() {
     let from = Instant::now();
     // The client is a neighbour: without that route it gets no page.
     pair.alpha.sh("ip route flush dev eth0");
-    let troubles = |pair: &Pair| pair.alpha.shown()["troubles"].to_string();
+    let troubles = |pair: &TestPair| pair.alpha.shown()["troubles"].to_string();
     pair.wait("alpha to name the default route", |pair| {
         Ok(troubles(pair).contains("restore it: ip route add default via 192.168.1.100 dev eth0"))
     });

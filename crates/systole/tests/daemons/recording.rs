@@ -3,10 +3,10 @@ use crate::pair::{HARESOURCES, kill, patient_pair};
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
-use systole_lab::Node;
+use systole_lab::LabNode;
 
 /// The files of a node's recording, oldest first.
-fn files(node: &Node) -> Vec<PathBuf> {
+fn files(node: &LabNode) -> Vec<PathBuf> {
     let dir = node.disk("/var/lib/heartbeat/recordings");
     let mut files: Vec<_> = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();

@@ -1,8 +1,8 @@
 //! `systole reload` under load: unchanged groups keep running, and an invalid configuration changes nothing.
-use crate::pair::{HARESOURCES, Pair, patient_pair, write};
+use crate::pair::{HARESOURCES, TestPair, patient_pair, write};
 use crate::stalls::number;
 use std::time::Instant;
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// The three steps of docs/security.md, on one node after the other.
 #[test]
@@ -10,7 +10,7 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
-    let lives = |pair: &Pair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
+    let lives = |pair: &TestPair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
     let before = lives(&pair);
     let (old, new) = ("1 sha1 a-secret-of-the-test\n", "2 sha1 another-secret-of-the-test\n");
     for (keys, proves) in [
@@ -78,8 +78,8 @@ fn while_lines_come_and_go_those_that_stay_lose_no_request() {
     for change in 0..number("RELOADS", 4) {
         let more = if change % 2 == 0 { "alpha 192.168.1.237/24/eth0\n" } else { "" };
         pair.write("haresources", &format!("{HARESOURCES}{more}"), 0o644);
-        pair.reload(Side::Beta);
-        pair.reload(Side::Alpha);
+        pair.reload(PairSide::Beta);
+        pair.reload(PairSide::Alpha);
         pair.wait("both by the new files, and all of them served", |pair| {
             let (alpha, beta) = (pair.alpha.status(), pair.beta.status());
             let groups = alpha.groups;

@@ -1,6 +1,6 @@
 //! The daemon's side of the replica protocol, with a mock script. See postgresql.rs for a real database.
 
-use crate::pair::{Member, Pair, patient_pair, write};
+use crate::pair::{TestNode, TestPair, patient_pair, write};
 
 /// `fit` prints `/var/fit`. `rejoin` runs until that says `complete`.
 const SCRIPT: &str = r#"#!/bin/sh
@@ -30,46 +30,46 @@ status) if [ -e /run/web ]; then echo running; else echo stopped; exit 3; fi ;;
 esac
 "#;
 
-fn fit(member: &Member, lines: &str) {
+fn fit(member: &TestNode, lines: &str) {
     write(&member.node, "/var/fit.new", &format!("{lines}\n"), 0o644);
     member.sh("mv /var/fit.new /var/fit");
 }
 
-fn started(alpha: &str, beta: &str) -> Pair {
+fn started(alpha: &str, beta: &str) -> TestPair {
     let mut pair = patient_pair("off", "alpha db web\n#@ db: stop=5s monitor=3600s\n");
     pair.write("resource.d/db", SCRIPT, 0o755);
     pair.write("resource.d/web", SERVICE, 0o755);
     fit(&pair.alpha, &format!("{alpha}\nunknown"));
     fit(&pair.beta, &format!("{beta}\nunknown"));
-    pair.both_mut().into_iter().for_each(Member::start);
+    pair.both_mut().into_iter().for_each(TestNode::start);
     pair
 }
 
-fn in_sync() -> Pair {
+fn in_sync() -> TestPair {
     let pair = started("identity: 1\norigin: yes", "identity: 1");
     runs_on(&pair, &pair.alpha);
     catch_up(&pair);
     pair
 }
 
-fn catch_up(pair: &Pair) {
+fn catch_up(pair: &TestPair) {
     pair.both().into_iter().for_each(|member| fit(member, "complete"));
-    let is_healthy = |member: &Member| member.shown()["safeguards"][0]["result"] == "healthy";
+    let is_healthy = |member: &TestNode| member.shown()["safeguards"][0]["result"] == "healthy";
     pair.wait("a healthy replica", |pair| Ok(pair.both().into_iter().all(is_healthy)));
 }
 
 #[track_caller]
-fn runs_on(pair: &Pair, member: &Member) {
+fn runs_on(pair: &TestPair, member: &TestNode) {
     pair.wait("the group to run", |_| Ok(member.shown()["groups"][0]["here"] == "running"));
 }
 
 #[track_caller]
-fn shows(pair: &Pair, member: &Member, text: &str) {
+fn shows(pair: &TestPair, member: &TestNode, text: &str) {
     pair.wait(text, |_| Ok(member.systole(&["status", "--verbose"]).out.contains(text)));
 }
 
 #[track_caller]
-fn refuses(member: &Member, command: &str, text: &str) {
+fn refuses(member: &TestNode, command: &str, text: &str) {
     let ended = member.systole(&command.split(' ').collect::<Vec<_>>());
     assert!(!ended.status.success() && ended.err.contains(text), "{}{}", ended.out, ended.err);
 }
@@ -80,7 +80,7 @@ fn first_term_goes_to_the_newer_data() {
     shows(&pair, &pair.alpha, "beta: crash recovery");
     fit(&pair.beta, "identity: 1\nposition: 3 900\nunknown");
     runs_on(&pair, &pair.beta);
-    assert!(!pair.alpha.said().contains("db start"), "{}", pair.logs());
+    assert!(!pair.alpha.daemon_log().contains("db start"), "{}", pair.logs());
 }
 
 #[test]
@@ -106,7 +106,9 @@ fn a_blocker_refuses_a_switchover_but_not_a_failover() {
     shows(&pair, &pair.alpha, "alpha: restart pending");
     refuses(&pair.alpha, "standby", "replay is paused");
     refuses(&pair.beta, "takeover", "replay is paused");
-    pair.wait("the notification", |pair| Ok(pair.beta.said().contains("does not count: on beta, replay is paused")));
+    pair.wait("the notification", |pair| {
+        Ok(pair.beta.daemon_log().contains("does not count: on beta, replay is paused"))
+    });
     pair.alpha.stop();
     runs_on(&pair, &pair.beta);
 }
@@ -120,7 +122,7 @@ fn a_switchover_goes_back_when_a_service_fails_late() {
     shows(&pair, &pair.beta, "alpha: base backup, 34%");
     pair.wait_for_log(&pair.alpha, "db is still rejoining: base backup, 34%");
     pair.beta.sh("rm /var/slow");
-    pair.wait("the failure", |pair| Ok(pair.beta.said().contains("until the peer's replica is in sync")));
+    pair.wait("the failure", |pair| Ok(pair.beta.daemon_log().contains("until the peer's replica is in sync")));
     pair.beta.sh("test -e /run/primary");
     catch_up(&pair);
     runs_on(&pair, &pair.alpha);

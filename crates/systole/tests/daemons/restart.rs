@@ -1,15 +1,15 @@
 //! A daemon that is killed or restarted, and returns within the address lifetime, moves nothing.
-use crate::pair::{HARESOURCES, Lifetime, Pair, TIMEOUT, pair, patient_pair, signal};
+use crate::pair::{HARESOURCES, Lifetime, TIMEOUT, TestPair, pair, patient_pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// A lifetime of 13 s, which is enough to start a daemon on a busy machine.
-fn slow_pair() -> Pair {
+fn slow_pair() -> TestPair {
     pair("on", HARESOURCES).with_times(15, 60)
 }
 
 /// `systole restart` on alpha; its daemon is gone afterwards.
-fn restart(pair: &mut Pair, within: &str) {
+fn restart(pair: &mut TestPair, within: &str) {
     let said = pair.when_ready(&pair.alpha, &["restart", "--within", within]);
     assert!(said.out.contains(&format!("beta waits up to {within} s")), "{said:?}");
     let status = pair.alpha.daemon().wait(TIMEOUT).unwrap();
@@ -32,7 +32,7 @@ fn killed_and_back_within_the_lifetime_nothing_moves() {
         pair.alpha.start();
         pair.wait_for_reason(&pair.alpha, "kept running during a daemon restart");
         pair.wait("alpha to log it", |pair| {
-            Ok(lines(&pair.alpha.said(), "runs on here as it was; nothing was moved.") == round)
+            Ok(lines(&pair.alpha.daemon_log(), "runs on here as it was; nothing was moved.") == round)
         });
         pair.both_active();
         pair.wait_for_renewal(&pair.alpha);
@@ -75,13 +75,13 @@ fn what_another_machine_has_taken_meanwhile_is_given_up() {
     pair.alpha.start();
     pair.wait("alpha without Apache", |pair| Ok(pair.alpha.apache().is_empty() && pair.holders.now()? == ["beta"]));
     pair.wait_for_log(&pair.alpha, "Releasing resource group");
-    assert!(!pair.alpha.said().contains("nothing was moved"), "{}", pair.alpha.said());
+    assert!(!pair.alpha.daemon_log().contains("nothing was moved"), "{}", pair.alpha.daemon_log());
     pair.both_active();
 }
 
 /// The tutorial's promise for an upgrade: not one request is lost, for longer than deadtime without a daemon.
 /// `usual` waits until the next daemon has given the address its usual lifetime.
-fn nothing_is_missed(mut pair: Pair, usual: impl FnOnce(&Pair)) {
+fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     pair.up();
     let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
     restart(&mut pair, "60");
@@ -95,9 +95,9 @@ fn nothing_is_missed(mut pair: Pair, usual: impl FnOnce(&Pair)) {
     usual(&pair);
     pair.uninterrupted("alpha", from);
     assert_eq!(pair.alpha.apache_main(), apache, "the same Apache\n{}", pair.logs());
-    let alpha = pair.alpha.said();
+    let alpha = pair.alpha.daemon_log();
     assert_eq!(lines(&alpha, "This daemon ends to be started again within 60 s"), 1, "{alpha}");
-    let beta = pair.beta.said();
+    let beta = pair.beta.daemon_log();
     assert_eq!(lines(&beta, "Node alpha restarts its daemon and is back within 60 s"), 1, "{beta}");
     assert_eq!(lines(&beta, "Node alpha was started anew"), 1, "{beta}");
     for word in ["is dead", "dead.", "Late heartbeat"] {

@@ -1,5 +1,5 @@
 //! Address conflicts on a real pair: they are reported and defended, and proxy ARP does not block a failover.
-use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, kill, pair, patient_pair, signal};
+use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, kill, pair, patient_pair, signal};
 use rustix::process::Signal;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::net::IpAddr;
@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use systole_lab::{Machine, Node};
+use systole_lab::{LabNode, MachineSpec};
 use systole_sys::announce::Announcer;
 use systole_sys::netlink::Netlink;
-use systole_sys::probe::Prober;
+use systole_sys::probe::NeighbourSocket;
 
 /// A third machine on the switch.
-fn third(pair: &Pair) -> Node {
-    let machine = Machine { name: "gamma".into(), address: "192.168.1.3/24".into(), program: None, serial: None };
+fn third(pair: &TestPair) -> LabNode {
+    let machine = MachineSpec { name: "gamma".into(), address: "192.168.1.3/24".into(), program: None, serial: None };
     let mut node = pair.lab.machine(machine).unwrap();
     node.power_on().unwrap();
     node
@@ -38,14 +38,14 @@ struct Proxy {
 }
 
 impl Proxy {
-    fn start(node: &Node) -> Proxy {
+    fn start(node: &LabNode) -> Proxy {
         let (ear, mouth) = in_network(node.pid().unwrap(), || (prober(), Announcer::open("eth0").unwrap()));
         let ending = Arc::new(AtomicBool::new(false));
         let seen = Arc::clone(&ending);
         let thread = std::thread::spawn(move || {
-            systole_lab::goes_first();
+            systole_lab::raise_thread_priority();
             while !seen.load(Ordering::SeqCst) {
-                for asked in ear.heard().unwrap().into_iter().filter_map(|said| said.wants) {
+                for asked in ear.receive().unwrap().into_iter().filter_map(|said| said.wants) {
                     mouth.announce(asked).unwrap();
                 }
                 std::thread::sleep(Duration::from_millis(2));
@@ -63,42 +63,42 @@ impl Drop for Proxy {
     }
 }
 
-fn prober() -> Prober {
-    Prober::on(&Netlink::open().unwrap().interface("eth0").unwrap(), false).unwrap()
+fn prober() -> NeighbourSocket {
+    NeighbourSocket::on(&Netlink::open().unwrap().interface("eth0").unwrap(), false).unwrap()
 }
 
 /// Counts the announcements of the service address that reach a machine. A round has two frames.
 struct Announcements {
-    socket: Prober,
+    socket: NeighbourSocket,
     frames: usize,
 }
 
 impl Announcements {
     /// `bystander` never asks for the address, so it gets no replies that would be counted.
-    fn at(bystander: &Node) -> Announcements {
+    fn at(bystander: &LabNode) -> Announcements {
         Announcements { socket: in_network(bystander.pid().unwrap(), prober), frames: 0 }
     }
 
     fn rounds(&mut self) -> usize {
-        let heard = self.socket.heard().unwrap().into_iter();
+        let heard = self.socket.receive().unwrap().into_iter();
         self.frames +=
             heard.filter(|said| said.ip == IpAddr::V4(ADDRESS) && !said.asks && said.wants.is_none()).count();
         self.frames / 2
     }
 
     /// A node that has taken the address announces it three times within 5 s, and then once a minute.
-    fn wait_for_burst(&mut self, pair: &Pair) {
+    fn wait_for_burst(&mut self, pair: &TestPair) {
         pair.wait("three announcements", |_| Ok(self.rounds() >= 3));
         self.frames = 0;
     }
 }
 
-fn mac_of(node: &Node) -> String {
+fn mac_of(node: &LabNode) -> String {
     node.sh("cat /sys/class/net/eth0/address").unwrap().out.trim().to_owned()
 }
 
 /// Whether the node has an ARP packet socket open.
-fn listens(member: &Member) -> bool {
+fn listens(member: &TestNode) -> bool {
     let sockets = member.sh("cat /proc/net/packet");
     sockets.lines().any(|line| line.split_whitespace().nth(3) == Some("0806"))
 }
@@ -111,16 +111,16 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     pair.up();
     announcements.wait_for_burst(&pair);
     let (mac, from) = (mac_of(&gamma), Instant::now());
-    assert!(pair.alpha.live_status().rivals.is_empty());
+    assert!(pair.alpha.live_status().address_conflicts.is_empty());
     // Wait until conflict detection is listening.
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
     // Announce the address once, as a host does that has just configured it.
     gamma.sh("ip addr add 192.168.1.236/24 dev eth0").unwrap().ok("ip").unwrap();
     in_network(gamma.pid().unwrap(), || Announcer::open("eth0").unwrap().announce(ADDRESS.into()).unwrap());
-    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().rivals.is_empty()));
+    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().address_conflicts.is_empty()));
     gamma.sh("ip addr del 192.168.1.236/24 dev eth0").unwrap().ok("ip").unwrap();
     assert!(announcements.rounds() >= 1, "the answer comes before the report\n{}", pair.logs());
-    let rival = pair.alpha.live_status().rivals.remove(0);
+    let rival = pair.alpha.live_status().address_conflicts.remove(0);
     assert_eq!((rival.address.as_deref(), &rival.by), (Some("192.168.1.236"), &mac));
     let page = pair.alpha.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
@@ -130,7 +130,7 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
         page.out
     );
     pair.wait_for_log(&pair.alpha, &format!("{mac} also answers for 192.168.1.236"));
-    assert!(pair.beta.live_status().rivals.is_empty());
+    assert!(pair.beta.live_status().address_conflicts.is_empty());
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
 }
@@ -142,13 +142,13 @@ fn a_quiet_machine_with_the_address_is_found_by_asking() {
     assert_eq!(gamma.sh("ip addr add 192.168.1.236/24 dev eth0").unwrap().code(), Some(0));
     pair.alpha.start();
     pair.beta.start();
-    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().rivals.is_empty()));
+    pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().address_conflicts.is_empty()));
     pair.wait_for_log(&pair.alpha, "also answers for 192.168.1.236");
-    assert_eq!(pair.alpha.live_status().rivals[0].by, mac_of(&gamma).as_str());
+    assert_eq!(pair.alpha.live_status().address_conflicts[0].by, mac_of(&gamma).as_str());
 }
 
 #[test]
-fn an_ipv6_address_that_failed_the_kernels_search_is_added_anew_and_the_other_one_named() {
+fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     let group = "alpha IPaddr2::192.168.1.236/24/eth0:0 IPv6addr::fd09::7/64/eth0 apache2\n";
     // The kernel deletes an expiring address that fails detection, which would be repaired as an ordinary removal.
     let mut pair = patient_pair("on", group).with_line("#@ expire off");
@@ -166,21 +166,21 @@ fn an_ipv6_address_that_failed_the_kernels_search_is_added_anew_and_the_other_on
     pair.wait("it to be repaired", |pair| {
         Ok(pair
             .alpha
-            .said()
+            .daemon_log()
             .contains("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again"))
     });
     let shown = pair.alpha.node.sh("ip -6 -o addr show dev eth0 to fd09::7").unwrap().out;
     assert!(shown.contains("fd09::7") && !shown.contains("dadfailed") && !shown.contains("tentative"), "{shown}");
     pair.wait("alpha to name it", |pair| {
-        Ok(pair.alpha.status().rivals.iter().any(|one| one.address.as_deref() == Some("fd09::7")))
+        Ok(pair.alpha.status().address_conflicts.iter().any(|one| one.address.as_deref() == Some("fd09::7")))
     });
-    let rivals: Vec<String> = pair.alpha.live_status().rivals.into_iter().map(|one| one.by).collect();
+    let rivals: Vec<String> = pair.alpha.live_status().address_conflicts.into_iter().map(|one| one.by).collect();
     assert_eq!(rivals, [mac_of(&gamma)]);
     pair.undisturbed("alpha", from);
 }
 
 #[test]
-fn who_answers_for_everybody_is_named_and_keeps_nobody_from_taking_over() {
+fn proxy_arp_is_reported_and_does_not_block_a_failover() {
     // A failover that waited for initdead would come too late for the test.
     let mut pair = pair("on", HARESOURCES).with_times(5, 600);
     let gamma = third(&pair);
@@ -190,18 +190,20 @@ fn who_answers_for_everybody_is_named_and_keeps_nobody_from_taking_over() {
     pair.beta.start();
     pair.wait("alpha to hold it", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.both_active();
-    pair.wait("alpha to name it", |pair| Ok(pair.alpha.status().rivals.iter().any(|one| one.address.is_none())));
+    pair.wait("alpha to name it", |pair| {
+        Ok(pair.alpha.status().address_conflicts.iter().any(|one| one.address.is_none()))
+    });
     let page = pair.alpha.systole(&["status"]).out;
     assert!(page.contains(&format!("{mac} answers for unused addresses (proxy ARP")), "{page}");
     assert!(!page.contains("also answers for"), "{page}");
     pair.alpha.power_cut();
     pair.wait("beta to hold it", |pair| Ok(pair.holders.now()? == ["beta"]));
-    pair.wait("beta to say why", |pair| Ok(pair.beta.said().contains("so failover works without an ARP probe")));
-    assert!(pair.beta.said().contains("(proxy ARP), so its replies prove nothing"), "{}", pair.beta.said());
+    pair.wait("beta to say why", |pair| Ok(pair.beta.daemon_log().contains("so failover works without an ARP probe")));
+    assert!(pair.beta.daemon_log().contains("(proxy ARP), so its replies prove nothing"), "{}", pair.beta.daemon_log());
 }
 
 #[test]
-fn whoever_comes_after_a_killed_hands_goes_on_announcing() {
+fn announcements_resume_after_the_hands_process_is_killed() {
     let mut pair = patient_pair("on", HARESOURCES);
     let gamma = third(&pair);
     let mut announcements = Announcements::at(&gamma);

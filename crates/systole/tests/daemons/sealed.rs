@@ -4,28 +4,33 @@ mod attacks;
 mod rotation;
 
 use crate::hostile::frames::address;
-use crate::pair::{HARESOURCES, Pair, kill, pair, pair_with};
+use crate::pair::{HARESOURCES, TestPair, kill, pair, pair_with};
 use std::time::Instant;
-use systole_lab::Stranger;
+use systole_lab::RogueHost;
 
 const SECRET: &str = "5ea1ed00112233445566778899aabbccddeeff00112233445566778899aabbcc";
 /// An upper bound on the size of a short heartbeat. Full ones are several times as long.
 const SHORT: usize = 50;
 
-fn sealed(mut pair: Pair, more: &str) -> (Pair, Stranger) {
+fn sealed(mut pair: TestPair, more: &str) -> (TestPair, RogueHost) {
     pair.write("authkeys", &format!("auth 1\n1 sealed {SECRET}\n{more}"), 0o600);
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
 }
 
 /// Returns the frames captured from a node since `from`.
-fn frames(stranger: &Stranger, node: &str, from: Instant) -> Vec<Vec<u8>> {
-    stranger.heard(from).into_iter().filter(|heard| heard.from.ip() == address(node)).map(|heard| heard.bytes).collect()
+fn frames(stranger: &RogueHost, node: &str, from: Instant) -> Vec<Vec<u8>> {
+    stranger
+        .received(from)
+        .into_iter()
+        .filter(|heard| heard.from.ip() == address(node))
+        .map(|heard| heard.bytes)
+        .collect()
 }
 
 /// Waits until the last frames of both nodes were this many short beats in a row.
-fn steady(pair: &Pair, stranger: &Stranger, count: usize) {
+fn steady(pair: &TestPair, stranger: &RogueHost, count: usize) {
     let from = Instant::now();
     let short = |node| frames(stranger, node, from).iter().rev().take_while(|bytes| bytes.len() < SHORT).count();
     pair.wait("short beats", |_| Ok(short("alpha") >= count && short("beta") >= count));
@@ -44,10 +49,10 @@ fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
     }
     pair.settled("beta");
 
-    let known = pair.alpha.said().len();
+    let known = pair.alpha.daemon_log().len();
     kill(pair.beta.daemon().pid());
     pair.settled("alpha");
-    assert!(pair.alpha.said()[known..].contains("shutdown notice"), "{}", pair.logs());
+    assert!(pair.alpha.daemon_log()[known..].contains("shutdown notice"), "{}", pair.logs());
 
     pair.beta.start();
     pair.both_active();
@@ -59,7 +64,7 @@ fn a_sealed_pair_moves_compares_says_last_words_and_takes_over() {
 }
 
 #[test]
-fn nodes_that_doze_between_fast_beats_hear_orders_and_deaths() {
+fn idle_nodes_with_fast_heartbeats_notice_commands_and_failures() {
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let (mut pair, stranger) = sealed(pair_with(files), "");
     let from = Instant::now();

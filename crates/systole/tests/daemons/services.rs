@@ -1,36 +1,36 @@
 //! Recovery of services that crash, hang, report a wrong status or fail to stop, with real Apache.
-use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
 const NONE: [u32; 0] = [];
 
 /// Counts the health checks that Apache has answered with that status.
-fn health_checks(member: &Member, status: u16) -> usize {
+fn health_checks(member: &TestNode, status: u16) -> usize {
     let log = std::fs::read_to_string(member.node.disk("/var/log/apache2/access.log")).unwrap_or_default();
     log.lines().filter(|line| line.contains("\"HEAD / ") && line.contains(&format!("\" {status} "))).count()
 }
 
 /// Waits until the daemon has read a good answer of Apache: before that, silence is no failure. Of three checks, at least one
 /// was sent after another one had ended.
-pub fn wait_until_monitored(pair: &Pair, member: &Member) {
+pub fn wait_until_monitored(pair: &TestPair, member: &TestNode) {
     pair.wait("three good health checks", |_| Ok(health_checks(member, 200) >= 3));
 }
 
 /// Waits until either node serves steadily and alone, and returns its name. Holding the address is not enough: a start may yet fail.
-fn active_node(pair: &Pair) -> &'static str {
+fn active_node(pair: &TestPair) -> &'static str {
     let from = Instant::now();
     let serves = |who: &&str| pair.serves(who, from) && pair.holders.now().unwrap() == [*who];
     pair.until("steady pages of one node", |_| Ok(["alpha", "beta"].into_iter().find(serves))).unwrap()
 }
 
-fn said(member: &Member, what: &str) -> usize {
-    member.said().matches(what).count()
+fn said(member: &TestNode, what: &str) -> usize {
+    member.daemon_log().matches(what).count()
 }
 
 /// Kills Apache as soon as it runs there, until it does not come back.
-fn kills_it_until_it_leaves(pair: &Pair, member: &Member, restarts: usize) {
+fn kills_it_until_it_leaves(pair: &TestPair, member: &TestNode, restarts: usize) {
     for count in 1..=restarts {
         let from = Instant::now();
         signal(&member.apache(), Signal::KILL);
@@ -97,7 +97,7 @@ fn an_apache_that_hangs_is_restarted() {
 fn what_cannot_be_started_again_goes_to_the_peer() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
-    pair.alpha.spoil(true);
+    pair.alpha.break_apache(true);
     let from = Instant::now();
     signal(&pair.alpha.apache(), Signal::KILL);
     pair.page("beta", from);
@@ -125,7 +125,11 @@ fn a_service_that_fails_again_and_again_moves_once() {
     pair.settled("beta");
     pair.never_two(from);
     assert_eq!(pair.alpha.apache(), NONE);
-    assert!(pair.alpha.said().contains("(4 failures on this node within 10 min); moving to beta"), "{}", pair.logs());
+    assert!(
+        pair.alpha.daemon_log().contains("(4 failures on this node within 10 min); moving to beta"),
+        "{}",
+        pair.logs()
+    );
     let cleaned = pair.alpha.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     // With its failures cleared, the group fails back to alpha.
@@ -135,12 +139,12 @@ fn a_service_that_fails_again_and_again_moves_once() {
 }
 
 #[test]
-fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended() {
+fn service_that_fails_on_both_nodes_recovers_after_the_fix() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     let from = Instant::now();
     for member in [&pair.alpha, &pair.beta] {
-        member.spoil(true);
+        member.break_apache(true);
     }
     signal(&pair.alpha.apache(), Signal::KILL);
     pair.wait("nobody to serve it", |pair| {
@@ -154,7 +158,7 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
         Ok(said(&pair.alpha, "may run here again") + said(&pair.beta, "may run here again") > 0)
     });
     for member in [&pair.alpha, &pair.beta] {
-        member.spoil(false);
+        member.break_apache(false);
     }
     active_node(&pair);
     pair.never_two(from);
@@ -162,12 +166,12 @@ fn what_fails_on_both_stops_says_so_and_comes_back_by_itself_when_it_is_mended()
 
 /// Kills Apache there, and whatever is started in its place, until a start has failed, or it has gone elsewhere for having
 /// failed too often.
-fn kills_it_with_its_successors(member: &Member, other: &Member) {
+fn kills_it_with_its_successors(member: &TestNode, other: &TestNode) {
     let given_up = || said(member, "could not be started here") + said(other, "Acquiring resource group");
     let (before, begun) = (given_up(), Instant::now());
     // No pause: a start that is missed succeeds.
     while given_up() == before {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no start failed\n{}", member.said());
+        assert!(begun.elapsed() < Duration::from_secs(60), "no start failed\n{}", member.daemon_log());
         signal(&member.apache(), Signal::KILL);
     }
 }
@@ -177,7 +181,7 @@ fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     let (from, mut who, mut outages) = (Instant::now(), "alpha", Vec::new());
-    let outage = |pair: &Pair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
+    let outage = |pair: &TestPair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
     for _ in 0..3 {
         let killed = Instant::now();
         let (member, other) = if who == "alpha" { (&pair.alpha, &pair.beta) } else { (&pair.beta, &pair.alpha) };
@@ -204,7 +208,7 @@ fn an_apache_that_is_killed_with_its_successors_on_one_machine_after_the_other_k
 #[test]
 #[ignore = "make bench-lab"]
 fn failures_on_both_nodes_cause_no_outage_of_nine_seconds() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let outages = fails_on_both_nodes_in_turn();
     println!("three failures and a power cut, outages: {outages:.3?}");
     // The longest pause between two attempts is ten seconds.
@@ -212,16 +216,16 @@ fn failures_on_both_nodes_cause_no_outage_of_nine_seconds() {
 }
 
 /// A script of both machines in resource.d.
-fn script(pair: &Pair, name: &str, text: &str) {
+fn script(pair: &TestPair, name: &str, text: &str) {
     pair.write(&format!("resource.d/{name}"), &format!("#!/bin/sh\n{text}\n"), 0o755);
 }
 
-fn lines(member: &Member, file: &str) -> usize {
+fn lines(member: &TestNode, file: &str) -> usize {
     std::fs::read_to_string(member.node.disk(file)).map_or(0, |text| text.lines().count())
 }
 
 /// Makes Apache answer every request with 503, as during an application upgrade.
-fn upgrade(member: &Member) {
+fn upgrade(member: &TestNode) {
     let settings = member.node.disk("/etc/apache2/apache2.conf");
     let text = std::fs::read_to_string(&settings).unwrap();
     std::fs::write(&settings, format!("{text}\nRedirect 503 /\n")).unwrap();
@@ -242,7 +246,7 @@ fn a_shop_that_is_being_upgraded_is_left_to_itself() {
 }
 
 #[test]
-fn one_whose_page_is_named_fails_with_it_and_each_restart_has_the_time_to_help() {
+fn configured_http_check_fails_after_the_grace_period() {
     let check = "monitor=1s timeout=2s start=4s check=http://192.168.1.236/";
     let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: {check} retries=1/10m\n"));
     pair.up();
@@ -251,7 +255,7 @@ fn one_whose_page_is_named_fails_with_it_and_each_restart_has_the_time_to_help()
     pair.page("beta", from);
     pair.settled("beta");
     pair.never_two(from);
-    assert!(pair.alpha.said().contains("answers 503 Service Unavailable (2 checks in a row)"), "{}", pair.logs());
+    assert!(pair.alpha.daemon_log().contains("answers 503 Service Unavailable (2 checks in a row)"), "{}", pair.logs());
     let moved = pair.prober.look(|seen| seen.first(from, "beta")).unwrap();
     assert!(moved - from > Duration::from_secs(4), "a restart was undone after {:?}", moved - from);
 }
@@ -268,12 +272,12 @@ fn what_does_not_stop_after_a_failure_is_blocked_and_told() {
     );
     pair.up();
     signal(&pair.alpha.apache(), Signal::KILL);
-    let state = |member: &Member| member.status().group().here;
+    let state = |member: &TestNode| member.status().group().here;
     pair.wait("alpha to be blocked", |pair| Ok(state(&pair.alpha) == "blocked"));
     let status = pair.alpha.systole(&["status"]);
     assert_eq!(status.code(), Some(2));
     assert!(status.out.contains("stop it manually, then run: systole cleanup"), "{}", status.out);
-    assert!(pair.alpha.said().contains("could not be stopped here; failover is blocked"), "{}", pair.logs());
+    assert!(pair.alpha.daemon_log().contains("could not be stopped here; failover is blocked"), "{}", pair.logs());
     assert_eq!(pair.beta.apache(), NONE, "{}", pair.logs());
     pair.wait("beta to know it", |pair| Ok(pair.beta.systole(&["status"]).out.contains("a stop failed on alpha")));
     assert_eq!(pair.beta.systole(&["status"]).code(), Some(2));

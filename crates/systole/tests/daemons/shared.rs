@@ -1,16 +1,16 @@
 //! Two groups with different home nodes share one web server. Stopping one group must not disturb the other.
-use crate::pair::{ADDRESS, Member, Pair, kill, patient_pair, signal};
+use crate::pair::{ADDRESS, TestNode, TestPair, kill, patient_pair, signal};
 use rustix::process::Signal;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_lab::{Prober, Side};
+use systole_lab::{HttpProber, PairSide};
 
 const OTHER: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
 /// The second group uses a different name for the same server.
 const LINES: [&str; 2] =
     ["alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n", "beta IPaddr2::192.168.1.237/24/eth0:1 apache\n"];
 
-fn shops() -> (Pair, Prober) {
+fn shops() -> (TestPair, HttpProber) {
     let mut pair = patient_pair("on", &LINES.concat());
     pair.up();
     let other = pair.client.probe_every(OTHER, Duration::from_millis(20)).unwrap();
@@ -19,12 +19,12 @@ fn shops() -> (Pair, Prober) {
 }
 
 /// Waits until that machine has given every page of a second at the other address.
-fn serves(pair: &Pair, other: &Prober, who: &str) {
+fn serves(pair: &TestPair, other: &HttpProber, who: &str) {
     let from = Instant::now();
     pair.wait(&format!("pages of {who} at {OTHER}"), |_| Ok(other.look(|seen| seen.steady(from, who, 50))));
 }
 
-fn states(member: &Member) -> Vec<String> {
+fn states(member: &TestNode) -> Vec<String> {
     member.status().groups.into_iter().map(|group| group.here).collect()
 }
 
@@ -40,7 +40,7 @@ fn the_way_home_of_one_address_leaves_the_server_of_the_other_alone() {
     pair.settled("alpha");
     serves(&pair, &other, "beta");
     assert_eq!(pair.beta.apache_main(), server, "nobody has touched it\n{}", pair.logs());
-    assert!(!pair.beta.said().contains("failed here"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("failed here"), "{}", pair.logs());
     // The server stops with the last group.
     pair.beta.stop();
     assert!(pair.beta.apache().is_empty(), "{}", pair.logs());
@@ -56,12 +56,12 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
     let before = pair.beta.apache();
     assert!(signal(&before, Signal::KILL));
     pair.wait("both to run again", |pair| {
-        let again = pair.beta.said().matches("restart 1 of 3").count() >= 2;
+        let again = pair.beta.daemon_log().matches("restart 1 of 3").count() >= 2;
         Ok(again && states(&pair.beta) == ["running", "running"])
     });
     let server = pair.beta.apache_main();
     assert!(!before.contains(&server), "{before:?} {server:?}");
-    let said = pair.beta.said();
+    let said = pair.beta.daemon_log();
     let starts = said.lines().filter(|line| line.contains("Running apache") && line.ends_with(" start")).count();
     assert_eq!(starts, 2, "at first and once more\n{}", pair.logs());
     serves(&pair, &other, "beta");
@@ -73,8 +73,8 @@ fn a_dead_server_is_restarted_once_for_both_and_a_line_that_is_gone_leaves_it_to
         Ok(!now.is_empty() && now != hands && states(&pair.beta) == ["running", "running"])
     });
     pair.write("haresources", LINES[1], 0o644);
-    pair.reload(Side::Alpha);
-    pair.reload(Side::Beta);
+    pair.reload(PairSide::Alpha);
+    pair.reload(PairSide::Beta);
     pair.wait("the first address to go", |pair| Ok(pair.holders.now()?.is_empty()));
     serves(&pair, &other, "beta");
     assert_eq!(pair.beta.apache_main(), server, "{ADDRESS} has taken nothing with it\n{}", pair.logs());

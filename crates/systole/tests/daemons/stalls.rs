@@ -9,17 +9,17 @@ mod usage;
 
 pub use plan::Dice;
 
-use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair, write};
+use crate::pair::{HARESOURCES, MEDIA, TestNode, TestPair, pair, write};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Process, Turn};
+use systole_lab::{LabProcess, TestPermit};
 use usage::Usage;
 
 /// With this deadtime, an address outlives its heart process by three seconds.
 const DEADTIME: Duration = Duration::from_secs(5);
 
 /// Writes a history of punctual heartbeats, which enables failure detection before deadtime.
-fn knows(member: &Member, peer: &str) {
+fn knows(member: &TestNode, peer: &str) {
     let day = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() / 86_400;
     let lines: String = (day - 3..=day).map(|day| sealed(&format!("{peer} {day} 230 86400"))).collect();
     let directory = member.node.disk("/var/lib/heartbeat");
@@ -40,7 +40,7 @@ fn sealed(text: &str) -> String {
 }
 
 /// Gives a pair a longer deadtime and a heartbeat history, before it starts.
-fn known(pair: Pair, deadtime: Duration) -> Pair {
+fn known(pair: TestPair, deadtime: Duration) -> TestPair {
     for (member, peer) in [(&pair.alpha, "beta"), (&pair.beta, "alpha")] {
         let text = format!(
             "keepalive 200ms\nwarntime 1\ndeadtime {}\ninitdead 8\nudpport 694\n{MEDIA}auto_failback off\nnode alpha beta\n",
@@ -59,17 +59,17 @@ pub fn number(name: &str, default: u64) -> u64 {
 
 #[test]
 fn random_stops_of_the_daemons_make_no_second_master_and_lose_no_service() {
-    let _turn = Turn::take();
+    let _turn = TestPermit::take();
     // This seed stalls the active node long enough for a failover, then the standby, then both.
-    many::stops(many::Order { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME }, &|_, _| Ok(()));
+    many::stops(many::StallRun { seed: 247, first: 1, count: 3, pairs: 1, deadtime: DEADTIME }, &|_, _| Ok(()));
 }
 
 #[test]
 #[ignore = "make stalls"]
 fn a_thousand_random_stops() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let small = |name: &str, default: u64| u32::try_from(number(name, default)).unwrap();
-    let order = many::Order {
+    let order = many::StallRun {
         seed: number("STALLS_SEED", std::process::id().into()),
         first: small("STALLS_FIRST", 1),
         count: small("STALLS", 1000),
@@ -84,15 +84,15 @@ const WARM: Duration = Duration::from_secs(300);
 
 /// Runs four busy loops per node, and asserts that nothing moves and resource usage does not grow. Set
 /// `STARVED_EATERS=0` if the machine is already loaded.
-fn starved_for(mut pair: Pair, span: Duration) {
+fn starved_for(mut pair: TestPair, span: Duration) {
     pair.up();
     let from = Instant::now();
     let busy = |place| {
         let member = if place % 2 == 0 { &pair.alpha } else { &pair.beta };
         member.node.spawn("sh", &["sh", "-c", "while :; do :; done"]).unwrap()
     };
-    let mut eaters: Vec<Process> = (0..number("STARVED_EATERS", 8)).map(busy).collect();
-    let takes = |pair: &Pair| [&pair.alpha, &pair.beta].map(Usage::of);
+    let mut eaters: Vec<LabProcess> = (0..number("STARVED_EATERS", 8)).map(busy).collect();
+    let takes = |pair: &TestPair| [&pair.alpha, &pair.beta].map(Usage::of);
     let mut warm = None;
     while from.elapsed() < span {
         pair.settled("alpha");
@@ -111,7 +111,7 @@ fn starved_for(mut pair: Pair, span: Duration) {
     for eater in &mut eaters {
         eater.signal(Signal::KILL).unwrap();
     }
-    assert!(!pair.beta.said().contains("node alpha: is dead"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("node alpha: is dead"), "{}", pair.logs());
     if let Some(warm) = warm {
         let last = takes(&pair);
         let same = last.iter().zip(&warm).all(|(last, warm)| last.is_as(warm));
@@ -120,7 +120,7 @@ fn starved_for(mut pair: Pair, span: Duration) {
 }
 
 /// A pair with the times of `#@ profile fast`: dead after 30 ms.
-fn fast() -> Pair {
+fn fast() -> TestPair {
     let pair = pair("on", HARESOURCES);
     let text =
         format!("#@ profile fast\ninitdead 8\nudpport 694\nbaud 460800\n{MEDIA}auto_failback on\nnode alpha beta\n");
@@ -130,21 +130,21 @@ fn fast() -> Pair {
 
 #[test]
 fn starved_cores_move_nothing() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     starved_for(pair("on", HARESOURCES), Duration::from_secs(10));
 }
 
 #[test]
 #[ignore = "make stalls"]
 fn starved_cores_move_nothing_for_ten_minutes() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     starved_for(pair("on", HARESOURCES), Duration::from_secs(number("STARVED", 600)));
 }
 
 #[test]
 #[ignore = "make stalls"]
 fn starved_cores_move_nothing_for_an_hour_at_the_fast_profile() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     starved_for(fast(), Duration::from_secs(number("STARVED_FAST", 3600)));
 }
 

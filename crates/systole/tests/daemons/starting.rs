@@ -26,7 +26,7 @@ fn shown(systemd: &Throwaway, line: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn a_boot_passes_over_a_node_without_files_and_whoever_starts_it_hears_that_there_are_none() {
+fn unconfigured_node_is_skipped_at_boot_but_fails_a_manual_start() {
     let systemd = boot_without_files(&[("/etc/systemd/system/test.target.d/enabled.conf", ENABLED)]);
     let unit = |name: &str| property(&systemd, "systoled", name);
     becomes(&systemd, "systoled", "ExecMainStatus", "78");
@@ -87,7 +87,7 @@ fn a_unit_that_names_another_directory_starts_there_and_all_commands_follow_it()
 }
 
 #[test]
-fn with_wrong_files_the_node_starts_by_those_that_it_accepted_and_says_so_until_they_are_mended() {
+fn invalid_configuration_falls_back_to_the_last_valid_one() {
     let systemd = boot_beside(PATIENT, HARESOURCES, &[]);
     let unit = |name: &str| property(&systemd, "systoled", name);
     good(&systemd, "chmod 600 /etc/ha.d/authkeys");

@@ -1,25 +1,25 @@
 //! The daemon with a state directory that is full, read-only, deleted, restored or damaged. Crash points and I/O errors
 //! are covered by the unit tests of the state store.
-use crate::pair::{HARESOURCES, Member, Pair, patient_pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, patient_pair};
 use std::time::{Duration, Instant};
 
 const STATE: &str = "/var/lib/heartbeat";
 const FILES: [&str; 4] = ["hb_generation", "hb_uuid", "life", "peers"];
 
 /// Its daemons look at their state directory each second.
-fn pair() -> Pair {
+fn pair() -> TestPair {
     let mut pair = patient_pair("off", HARESOURCES);
     pair.set_timer("state-check", Duration::from_secs(1));
     pair
 }
 
 /// Returns a state file in base64, or an empty string if it is missing.
-fn content(member: &Member, name: &str) -> String {
+fn content(member: &TestNode, name: &str) -> String {
     member.sh(&format!("cat {STATE}/{name} 2>/dev/null | base64; true"))
 }
 
 /// Zero while there is none.
-fn generation(member: &Member) -> u64 {
+fn generation(member: &TestNode) -> u64 {
     member.sh(&format!("cat {STATE}/hb_generation 2>/dev/null; true")).trim().parse().unwrap_or(0)
 }
 
@@ -51,7 +51,7 @@ fn a_full_disk_and_a_read_only_one_hold_nobody_up() {
     pair.alpha.sh(&format!("rm {STATE}/fill; mount -o remount,size=1m {STATE}"));
     pair.beta.sh(&format!("mount -o remount,rw {STATE}"));
     pair.wait("all files of both", |pair| {
-        let whole = |member: &Member| FILES.iter().all(|name| !content(member, name).is_empty());
+        let whole = |member: &TestNode| FILES.iter().all(|name| !content(member, name).is_empty());
         Ok(whole(&pair.alpha) && whole(&pair.beta))
     });
     for member in [&pair.alpha, &pair.beta] {
@@ -76,7 +76,7 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     pair.wait("the files again", |pair| Ok(FILES.iter().all(|name| !content(&pair.alpha, name).is_empty())));
     assert_eq!((content(&pair.alpha, "hb_uuid"), generation(&pair.alpha)), (uuid.clone(), first));
     pair.wait("a word about it", |pair| {
-        Ok(pair.alpha.said().contains("Was the directory deleted or restored from a backup?"))
+        Ok(pair.alpha.daemon_log().contains("Was the directory deleted or restored from a backup?"))
     });
     // Imitate restoring an old backup.
     pair.alpha.sh(&format!("rm {STATE}/life; printf '%15d\\n' 900 >{STATE}/hb_generation"));

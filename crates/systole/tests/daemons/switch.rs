@@ -1,12 +1,12 @@
 //! A switch port that drops frames while its link and the serial link stay up. The service moves to the node that
 //! clients can reach, and only if that helps.
-use crate::pair::{HARESOURCES, Member, Pair, pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair};
 use serde_json::json;
 use std::time::Instant;
-use systole_lab::Client;
+use systole_lab::LabClient;
 
 /// Returns a running pair and its router. Both nodes probe the router and the client.
-fn with_router() -> (Pair, Client) {
+fn with_router() -> (TestPair, LabClient) {
     // A move that waited for deadtime would come too late for the test.
     let mut pair = pair("off", HARESOURCES).with_times(120, 120);
     let router = pair.lab.client("192.168.1.254/24").unwrap();
@@ -18,21 +18,21 @@ fn with_router() -> (Pair, Client) {
 }
 
 /// Waits until both nodes know which of them the neighbours answer: that is all that a move is decided by.
-fn compared(pair: &Pair, alpha: bool, beta: bool) {
+fn compared(pair: &TestPair, alpha: bool, beta: bool) {
     let answered =
-        |member: &Member, peer: usize| crate::asked::status(&member.node)["nodes"][peer]["apart"]["answered"].take();
+        |member: &TestNode, peer: usize| crate::asked::status(&member.node)["nodes"][peer]["apart"]["answered"].take();
     pair.wait(&format!("both to know who is answered: alpha {alpha}, beta {beta}"), |pair| {
         Ok(answered(&pair.alpha, 1) == json!([alpha, beta]) && answered(&pair.beta, 0) == json!([beta, alpha]))
     });
 }
 
 /// Five heartbeats take twice as long as a difference at the router has to last.
-fn five_heartbeats(pair: &Pair, link: &str) {
+fn five_heartbeats(pair: &TestPair, link: &str) {
     (0..5).for_each(|_| pair.wait_for_heartbeat(link));
 }
 
 /// Asserts that the group moves to beta once, and stays there after the switch is repaired.
-fn moves_once(pair: &Pair, from: Instant, mend: impl FnOnce(&Pair)) {
+fn moves_once(pair: &TestPair, from: Instant, mend: impl FnOnce(&TestPair)) {
     pair.settled("beta");
     pair.wait_for_log(&pair.beta, "released by alpha, which reaches no neighbour on the service network");
     mend(pair);

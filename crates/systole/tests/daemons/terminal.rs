@@ -1,11 +1,11 @@
 //! Terminal output from real daemons: group names, uptimes, reasons for waiting, and the history.
-use crate::pair::{HARESOURCES, Member, Pair, pair, signal};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, signal};
 use crate::services::wait_until_monitored;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
 /// Returns bounds on when the first group's current uptime or outage began, if the node knows it exactly.
-fn began(member: &Member) -> Option<(Instant, Instant)> {
+fn began(member: &TestNode) -> Option<(Instant, Instant)> {
     let asked = Instant::now();
     let period = &crate::asked::status(&member.node)["groups"][0]["period"];
     if period["exact"] != true {
@@ -16,7 +16,7 @@ fn began(member: &Member) -> Option<(Instant, Instant)> {
 }
 
 /// Waits until that node dates the present period no earlier than `earliest`, and before the later event `before`.
-fn knows(pair: &Pair, member: &Member, earliest: Instant, before: Instant) {
+fn knows(pair: &TestPair, member: &TestNode, earliest: Instant, before: Instant) {
     let rounding = Duration::from_millis(500);
     pair.wait("the true beginning", |_| {
         Ok(began(member).is_some_and(|(_, latest)| earliest < latest + rounding && latest < before))
@@ -50,7 +50,7 @@ fn since_when_outlives_the_daemon_and_reaches_a_node_that_comes_later() {
 }
 
 /// Waits until `status` has these words, and gives the page.
-pub fn says(pair: &Pair, member: &Member, words: &str) -> String {
+pub fn says(pair: &TestPair, member: &TestNode, words: &str) -> String {
     let mut page = String::new();
     pair.wait(words, |_| {
         page = member.systole(&["status"]).out;
@@ -99,7 +99,7 @@ fn a_service_that_fails_in_a_loop_is_down_until_it_stays_up() {
     pair.alpha.start();
     says(&pair, &pair.alpha, "web shop  on alpha");
     pair.alpha.sh("touch /run/broken");
-    let runs = || pair.alpha.said().matches("acquisition completed. (192").count();
+    let runs = || pair.alpha.daemon_log().matches("acquisition completed. (192").count();
     pair.wait("a loop", |_| Ok(runs() >= 4));
     let (down, _) = began(&pair.alpha).unwrap();
     let looping = Instant::now();
@@ -156,7 +156,7 @@ fn a_web_server_that_lives_and_answers_nothing_is_degraded_and_stays() {
     pair.set_timer("web-server-slow", Duration::from_secs(7));
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);
-    pair.prober = systole_lab::Prober::default();
+    pair.prober = systole_lab::HttpProber::default();
     // The main process keeps running, so the server does not count as frozen.
     let main = pair.alpha.apache_main();
     let workers: Vec<u32> = pair.alpha.apache().into_iter().filter(|pid| *pid != main).collect();

@@ -1,9 +1,9 @@
 //! Notifications from a real pair: each event is reported once, by one node, with its impact first.
-use crate::pair::{HARESOURCES, MEDIA, Member, Pair, pair_over, signal};
+use crate::pair::{HARESOURCES, MEDIA, TestNode, TestPair, pair_over, signal};
 use crate::terminal::says;
 use rustix::process::Signal;
 use std::time::Duration;
-use systole_lab::Status;
+use systole_lab::StatusJson;
 
 /// A script that appends each notification and a separator line to a file.
 const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
@@ -12,7 +12,7 @@ const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notice
 const HEAD_START: Duration = Duration::from_secs(4);
 
 /// Installs the script that collects notifications, and shortens their delays. hands/notices/tests.rs has the real ones in virtual time.
-pub fn collect_notices(pair: &mut Pair) {
+pub fn collect_notifications(pair: &mut TestPair) {
     pair.write("rc.d/notice", SCRIPT, 0o755);
     pair.set_timer("notification-head-start", HEAD_START);
     pair.set_timer("notification-after-start", Duration::ZERO);
@@ -21,57 +21,57 @@ pub fn collect_notices(pair: &mut Pair) {
     pair.set_timer("notification-recovered", Duration::from_secs(1));
 }
 
-pub fn notices(member: &Member) -> Vec<String> {
+pub fn notifications(member: &TestNode) -> Vec<String> {
     let text = std::fs::read_to_string(member.node.disk("/var").join("notices")).unwrap_or_default();
     text.split("===\n").filter(|notice| !notice.is_empty()).map(str::to_owned).collect()
 }
 
 /// Waits until both nodes have inspected the group and nothing moves: before that, maintenance is refused.
-pub fn wait_until_at_rest(pair: &Pair) {
+pub fn wait_until_at_rest(pair: &TestPair) {
     pair.wait("both nodes at rest", |pair| {
-        let at_rest = |status: Status| status.hands && status.is_settled() && status.group().fitness == "fit";
-        Ok(pair.both().map(Member::status).into_iter().all(at_rest))
+        let at_rest = |status: StatusJson| status.hands && status.is_settled() && status.group().fitness == "fit";
+        Ok(pair.both().map(TestNode::status).into_iter().all(at_rest))
     });
 }
 
 /// The first lines of all notices, those of alpha first.
-fn titles(pair: &Pair) -> Vec<String> {
-    let all = [notices(&pair.alpha), notices(&pair.beta)].concat();
+fn titles(pair: &TestPair) -> Vec<String> {
+    let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
     all.iter().map(|notice| notice.lines().next().unwrap().to_owned()).collect()
 }
 
 /// A pair that runs, with one group that people call shop. The notification of its start is sent and forgotten.
-fn shop(media: &str, failback: &str) -> Pair {
+fn shop(media: &str, failback: &str) -> TestPair {
     // A preflight check would report a broken Apache in the middle of another story.
     shop_with_preflight(media, failback, Duration::from_secs(3600))
 }
 
-fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> Pair {
+fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> TestPair {
     let mut pair = pair_over(media, failback, &format!("{HARESOURCES}#@ name=shop\n"));
-    collect_notices(&mut pair);
+    collect_notifications(&mut pair);
     for timer in ["preflight-first", "preflight-period", "preflight-retry"] {
         pair.set_timer(timer, interval);
     }
     pair.up();
-    pair.wait("the notification of the start", |pair| Ok(!notices(&pair.alpha).is_empty()));
+    pair.wait("the notification of the start", |pair| Ok(!notifications(&pair.alpha).is_empty()));
     std::fs::remove_file(pair.alpha.node.disk("/var/notices")).unwrap();
     pair
 }
 
 /// Breaks Apache's configuration, which does not affect a running server.
-fn spoil(member: &Member) {
+fn break_apache(member: &TestNode) {
     let spoilt = member.node.sh("echo NoSuchWord >>/etc/apache2/apache2.conf").unwrap();
     assert_eq!(spoilt.code(), Some(0), "{}", spoilt.err);
 }
 
-fn mend(member: &Member) {
+fn repair_apache(member: &TestNode) {
     member.node.sh("sed -i /NoSuchWord/d /etc/apache2/apache2.conf").unwrap().ok("sed").unwrap();
 }
 
 /// Waits for a notification whose title contains `title`, and returns the last one.
-fn told(pair: &Pair, title: &str) -> String {
-    let found = |pair: &Pair| {
-        let all = [notices(&pair.alpha), notices(&pair.beta)].concat();
+fn told(pair: &TestPair, title: &str) -> String {
+    let found = |pair: &TestPair| {
+        let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
         all.into_iter().rev().find(|notice| notice.lines().next().unwrap().contains(title))
     };
     pair.wait(title, |pair| Ok(found(pair).is_some()));
@@ -83,7 +83,7 @@ fn told(pair: &Pair, title: &str) -> String {
 #[test]
 fn who_is_woken_reads_first_that_the_shop_is_down() {
     let mut pair = shop(MEDIA, "off");
-    spoil(&pair.beta);
+    break_apache(&pair.beta);
     pair.alpha.power_cut();
     let notice = told(&pair, "shop is down: alpha is dead, and beta cannot start it");
     assert!(notice.contains("Invalid command 'NoSuchWord'") && !notice.contains("IPaddr2::"), "{notice}");
@@ -93,12 +93,12 @@ fn who_is_woken_reads_first_that_the_shop_is_down() {
 fn a_standby_that_could_not_start_the_shop_is_found_by_day() {
     let pair = shop_with_preflight(MEDIA, "off", Duration::from_secs(1));
     says(&pair, &pair.beta, "everything is fine");
-    spoil(&pair.beta);
+    break_apache(&pair.beta);
     let notice = told(&pair, "beta: apache2 of shop would fail to start on this node in a failover: ");
     assert!(notice.contains("Invalid command 'NoSuchWord'"), "{notice}");
     let status = pair.beta.systole(&["status"]);
     assert!(status.code() == Some(1) && status.out.contains("would fail to start on this node"), "{status:?}");
-    mend(&pair.beta);
+    repair_apache(&pair.beta);
     pair.wait("beta to be well", |pair| Ok(pair.beta.systole(&["status"]).code() == Some(0)));
     pair.settled("alpha");
 }
@@ -119,13 +119,13 @@ fn a_death_during_maintenance_and_a_killed_daemon_are_told_as_what_they_are() {
 #[test]
 fn a_shop_that_fails_everywhere_is_one_message_and_another_one_when_it_is_back() {
     let pair = shop(MEDIA, "off");
-    [&pair.alpha, &pair.beta].into_iter().for_each(spoil);
+    [&pair.alpha, &pair.beta].into_iter().for_each(break_apache);
     signal(&pair.alpha.apache(), Signal::KILL);
     told(&pair, "shop is down: ");
     // Both nodes try again meanwhile, and the one that left the notification to its peer decides whether to send it too.
     pair.idle(2 * HEAD_START).unwrap();
     assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
-    [&pair.alpha, &pair.beta].into_iter().for_each(mend);
+    [&pair.alpha, &pair.beta].into_iter().for_each(repair_apache);
     told(&pair, "shop runs again on ");
     assert_eq!(titles(&pair).len(), 2, "{:?}", titles(&pair));
 }

@@ -4,10 +4,10 @@
 mod files;
 mod stores;
 
-use crate::pair::{HARESOURCES, Member, TIMEOUT, pair, patient_pair, write};
+use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, patient_pair, write};
 use crate::witness::{self, THIRD};
 use std::time::Instant;
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// Names the programs of the released versions, the first one first, with colons between them.
 const RELEASED: &str = "SYSTOLE_RELEASED";
@@ -17,7 +17,7 @@ const TODAY: &str = env!("CARGO_BIN_EXE_systole");
 const STATE: &str = "/var/lib/heartbeat";
 
 /// Puts a program in the place of the one that is installed there. A daemon that runs goes on as it is.
-fn install(member: &Member, program: &str) {
+fn install(member: &TestNode, program: &str) {
     let kept = member.node.disk("/var/systole");
     // The file of a running daemon is not written to.
     let _ = std::fs::remove_file(&kept);
@@ -32,12 +32,12 @@ fn released() -> Vec<String> {
     named.split(':').map(str::to_owned).collect()
 }
 
-fn state(member: &Member, file: &str) -> Vec<u8> {
+fn state(member: &TestNode, file: &str) -> Vec<u8> {
     std::fs::read(member.node.disk(STATE).join(file)).unwrap()
 }
 
 /// Installs and starts another version on a stopped node, and checks that its identity is kept.
-fn upgrade(member: &mut Member, program: &str) {
+fn upgrade(member: &mut TestNode, program: &str) {
     let (uuid, life) = (state(member, "hb_uuid"), state(member, "hb_generation"));
     install(member, program);
     member.start();
@@ -72,7 +72,7 @@ fn a_profile_with_its_own_deadtime_is_the_same_configuration_in_every_version() 
         install(&pair.beta, &released);
         pair.up();
         pair.wait("both nodes to agree", |pair| {
-            let agrees = |member: &Member| {
+            let agrees = |member: &TestNode| {
                 let status = member.shown().to_string();
                 status.contains("\"same_configuration\":true")
                     && !status.contains("\"same_configuration\":false")
@@ -161,16 +161,16 @@ fn beside_a_released_version_no_witness_is_waited_for() {
 }
 
 /// Encrypted heartbeats, votes and leases pass between two versions. The witness has the version of the standby.
-fn share_a_witness(released: &str, old: Side) {
+fn share_a_witness(released: &str, old: PairSide) {
     let (mut pair, mut pi) = witness::three(witness::TIMES, &format!("#@ witness pi {THIRD}"));
     install(pair.at(old), released);
-    if old == Side::Beta {
+    if old == PairSide::Beta {
         install(&pi, released);
     }
     pi.start();
     pair.up();
-    witness::follow(&pair, "majority");
-    witness::no_split_makes_two_owners(&pair);
+    witness::reload_periodically(&pair, "majority");
+    witness::assert_no_split_brain(&pair);
 }
 
 #[test]
@@ -179,12 +179,12 @@ fn a_released_version_and_todays_share_a_witness_and_an_encrypted_key() {
     let versions = released().split_off(WITHOUT_WITNESS);
     assert!(!versions.is_empty(), "{RELEASED} names no version that knows witnesses");
     for released in &versions {
-        Side::BOTH.into_iter().for_each(|old| share_a_witness(released, old));
+        PairSide::BOTH.into_iter().for_each(|old| share_a_witness(released, old));
     }
 }
 
 /// Returns the configuration digest that `program` computes, or `None` if it rejects the configuration.
-fn meant(member: &Member, program: &str) -> Option<u64> {
+fn meant(member: &TestNode, program: &str) -> Option<u64> {
     let said = member.node.run(&[program, "check", "--format", "json"]).unwrap().out;
     let summary: serde_json::Value = serde_json::from_str(said.lines().last().unwrap()).unwrap();
     summary["summary"]["configuration"]["core"]["digest"].as_u64()

@@ -1,10 +1,10 @@
 //! `warm=yes` with real Apache: it runs on both nodes, only the address moves, and a node without it does not take
 //! over.
-use crate::pair::{ADDRESS, HARESOURCES, Member, Pair, pair, patient_pair, signal};
+use crate::pair::{ADDRESS, HARESOURCES, TestNode, TestPair, pair, patient_pair, signal};
 use rustix::process::Signal;
 use std::time::Instant;
 
-fn warm_pair(more: &str) -> Pair {
+fn warm_pair(more: &str) -> TestPair {
     let mut pair = patient_pair("on", &format!("{HARESOURCES}#@ warm=yes\n{more}"));
     pair.up();
     pair.wait("both to be ready", |pair| Ok(pair.alpha.ready() && pair.beta.ready()));
@@ -14,7 +14,7 @@ fn warm_pair(more: &str) -> Pair {
 #[test]
 fn only_the_address_moves() {
     let mut pair = warm_pair("");
-    let [alpha, beta] = pair.both().map(Member::apache_main);
+    let [alpha, beta] = pair.both().map(TestNode::apache_main);
     let text = pair.alpha.systole(&["status", "--verbose"]);
     assert_eq!(text.code(), Some(0), "{}", text.out);
     assert!(text.out.contains("warm services: alpha: active, beta: ready"), "{}", text.out);
@@ -26,7 +26,7 @@ fn only_the_address_moves() {
         pair.settled(to);
         pair.never_two(asked);
     }
-    assert_eq!(pair.both().map(Member::apache_main), [alpha, beta], "no Apache was touched");
+    assert_eq!(pair.both().map(TestNode::apache_main), [alpha, beta], "no Apache was touched");
     // A clean shutdown, and then a power failure.
     let asked = Instant::now();
     pair.alpha.stop();
@@ -52,7 +52,7 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
         let before = pair.beta.apache();
         assert!(signal(&before, Signal::KILL));
         let wanted = format!("restart {count} of 2");
-        pair.wait(&wanted, |pair| Ok(pair.beta.said().contains(&wanted)));
+        pair.wait(&wanted, |pair| Ok(pair.beta.daemon_log().contains(&wanted)));
         pair.wait("beta to be ready again", |pair| {
             Ok(pair.beta.ready() && pair.beta.apache().iter().all(|pid| !before.contains(pid)))
         });
@@ -70,18 +70,18 @@ fn a_dead_service_on_the_standby_is_started_again_and_one_that_cannot_be_makes_i
     });
     pair.undisturbed("alpha", from);
     // With no active node, beta tries a start with the address, and releases it when that fails.
-    pair.beta.spoil(true);
+    pair.beta.break_apache(true);
     let cleaned = pair.beta.systole(&["cleanup"]);
     assert_eq!(cleaned.code(), Some(0), "{}{}", cleaned.out, cleaned.err);
     pair.wait("another failure", |pair| {
-        Ok(pair.beta.said().contains("its warm services failed to start on this node"))
+        Ok(pair.beta.daemon_log().contains("its warm services failed to start on this node"))
     });
     pair.alpha.power_cut();
     pair.wait("beta to know it", |pair| Ok(pair.beta.sees("alpha") == "dead"));
     pair.wait("beta to let go of the address again", |pair| {
-        Ok(pair.beta.said().contains("could not be started here") && pair.holders.now()?.is_empty())
+        Ok(pair.beta.daemon_log().contains("could not be started here") && pair.holders.now()?.is_empty())
     });
-    pair.beta.spoil(false);
+    pair.beta.break_apache(false);
     pair.settled("beta");
     pair.never_two(from);
 }
@@ -151,7 +151,7 @@ fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() 
 fn a_warm_service_is_not_called_unready_after_a_restart_during_maintenance() {
     let mut pair = warm_pair("");
     pair.when_ready(&pair.beta, &["maintenance", "on"]);
-    pair.reload(systole_lab::Side::Beta);
+    pair.reload(systole_lab::PairSide::Beta);
     pair.both_active();
     pair.wait("a status that blames only the maintenance", |pair| {
         let page = pair.beta.systole(&["status"]).out;

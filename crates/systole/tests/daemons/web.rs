@@ -1,7 +1,7 @@
 //! `systole web` on a real pair, with a real browser, proxies and Prometheus.
 
-use crate::browser::{Browser, WORD, serve};
-use crate::pair::{HARESOURCES, Pair, pair, pair_over, write};
+use crate::browser::{Browser, TOKEN, serve};
+use crate::pair::{HARESOURCES, TestPair, pair, pair_over, write};
 use serde_json::Value;
 use std::path::Path;
 use systole_lab::require_program;
@@ -13,7 +13,7 @@ fn under_the_service_address_the_page_follows_a_takeover_and_is_grey_without_an_
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
     let browser = Browser::open(&pair);
     browser.go("http://192.168.1.236:6940/");
-    browser.run(&format!("token.value = '{WORD} '; document.forms[0].submit()"));
+    browser.run(&format!("token.value = '{TOKEN} '; document.forms[0].submit()"));
     browser.shows(&pair, &["Everything is fine", "shop runs on alpha", "Seen from alpha", "Page of beta"]);
     pair.wait("the history of the other node", |_| {
         Ok(browser.run("return last.history").to_string().contains(r#""node":"beta""#))
@@ -102,12 +102,12 @@ fn a_load_balancer_sends_visitors_to_the_node_that_serves() {
     let files = format!(
         "defaults\n mode http\n timeout connect 2s\n timeout client 2s\n timeout server 2s\n\
          frontend stats\n bind 127.0.0.1:8404\n stats enable\n stats uri /\n{}{}",
-        backend("by-address", &format!("meth GET uri /owner?token={WORD}")),
-        backend("by-header", &format!("meth GET uri /owner hdr Authorization \"Bearer {WORD}\""))
+        backend("by-address", &format!("meth GET uri /owner?token={TOKEN}")),
+        backend("by-header", &format!("meth GET uri /owner hdr Authorization \"Bearer {TOKEN}\""))
     );
     write(&pair.beta.node, "haproxy.cfg", &files, 0o644);
     let _proxy = pair.beta.node.spawn("haproxy", &["haproxy", "-db", "-f", "/etc/ha.d/haproxy.cfg"]).unwrap();
-    let up = |pair: &Pair| -> Vec<String> {
+    let up = |pair: &TestPair| -> Vec<String> {
         let table = pair.beta.node.run(&["curl", "-sS", "http://127.0.0.1:8404/;csv"]).unwrap().out;
         let rows = table.lines().map(|line| line.split(',').collect::<Vec<_>>());
         let up =
@@ -129,7 +129,7 @@ fn prometheus_calls_when_two_serve() {
 }
 
 /// Asserts that Prometheus, with the packaged rules, fires `alert` after `harm`.
-fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
+fn calls(mut pair: TestPair, alert: &str, harm: impl FnOnce(&TestPair)) {
     ["prometheus", "promtool"].into_iter().for_each(require_program);
     pair.up();
     let _pages = [&pair.alpha, &pair.beta].map(|member| serve(&pair, member));
@@ -147,14 +147,16 @@ fn calls(mut pair: Pair, alert: &str, harm: impl FnOnce(&Pair)) {
         "prometheus.yml",
         &format!(
             "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\nrule_files: [ systole.rules.yml ]\nscrape_configs:\n- job_name: systole\n  \
-         authorization: {{ credentials: {WORD} }}\n  static_configs:\n  - targets: [ '192.168.1.1:6940', '192.168.1.2:6940' ]\n"
+         authorization: {{ credentials: {TOKEN} }}\n  static_configs:\n  - targets: [ '192.168.1.1:6940', '192.168.1.2:6940' ]\n"
         ),
         0o644,
     );
     write(node, "systole.rules.yml", &rules, 0o644);
     for check in [
         "promtool check config /etc/ha.d/prometheus.yml",
-        &format!("curl -sS -H 'Authorization: Bearer {WORD}' http://192.168.1.2:6940/metrics | promtool check metrics"),
+        &format!(
+            "curl -sS -H 'Authorization: Bearer {TOKEN}' http://192.168.1.2:6940/metrics | promtool check metrics"
+        ),
     ] {
         let said = node.sh(check).unwrap();
         assert_eq!(said.code(), Some(0), "{check}\n{}{}", said.out, said.err);

@@ -1,12 +1,12 @@
 //! `systole why` after a power failure, a switchover and a crash of the hands process.
-use crate::pair::{HARESOURCES, Member, Pair, kill, pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, kill, pair};
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 
 /// The newest decision of that kind.
-fn decision(member: &Member, key: &str, what: &str) -> Value {
+fn decision(member: &TestNode, key: &str, what: &str) -> Value {
     let told: Value = serde_json::from_str(&member.systole(&["why", key, "--json"]).out).unwrap_or_default();
     let all = told["groups"][0]["decisions"].as_array().cloned().unwrap_or_default();
     all.into_iter().find(|decision| decision["what"] == what).unwrap_or_default()
@@ -25,12 +25,12 @@ fn at(decision: &Value, stage: &str) -> f64 {
     stages(decision).into_iter().find(|(name, _)| name == stage).unwrap_or_else(|| panic!("{stage}: {decision:#}")).1
 }
 
-fn answered(member: &Member, key: &str) -> bool {
+fn answered(member: &TestNode, key: &str) -> bool {
     names(&decision(member, key, "taken")).iter().any(|name| name == "answered")
 }
 
 /// The age of the last heartbeat of alpha on beta, while alpha counts as alive.
-fn silence(pair: &Pair) -> Option<Duration> {
+fn silence(pair: &TestPair) -> Option<Duration> {
     let alpha = pair.beta.status().node("alpha");
     alpha.last_beat_ms.filter(|_| alpha.state == "active").map(Duration::from_millis)
 }

@@ -1,19 +1,19 @@
 //! A firewall drops only the heartbeats. The ARP probe finds the service address in use, so there is no failover.
-use crate::pair::{HARESOURCES, Member, Pair, pair};
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use systole_lab::status::Group;
+use systole_lab::status::GroupJson;
 
 /// Drops everything on the heartbeat port, like a wrong firewall rule.
 const FILTER: &str = "nft 'add table ip wrong; add chain ip wrong in { type filter hook input priority 0; }; \
                       add rule ip wrong in udp dport 694 drop'";
 
 /// The address has to outlast a stall: the peer would take it as soon as it expired.
-fn filtered_pair(auto_failback: &str) -> Pair {
+fn filtered_pair(auto_failback: &str) -> TestPair {
     pair(auto_failback, HARESOURCES).with_times(7, 60)
 }
 
-pub fn filter(pair: &Pair) {
+pub fn filter(pair: &TestPair) {
     systole_lab::require_program("nft");
     pair.cable.cut();
     for member in [&pair.alpha, &pair.beta] {
@@ -22,7 +22,7 @@ pub fn filter(pair: &Pair) {
     }
 }
 
-fn mend(pair: &Pair) {
+fn remove_filter(pair: &TestPair) {
     pair.cable.restore();
     for member in [&pair.alpha, &pair.beta] {
         assert_eq!(member.node.sh("nft delete table ip wrong").unwrap().code(), Some(0));
@@ -31,7 +31,7 @@ fn mend(pair: &Pair) {
 
 /// Asserts that filtered heartbeats cause no split brain, and that `status` explains it. `meanwhile` runs once the
 /// standby has decided to wait.
-fn filtered_on(mut pair: Pair, meanwhile: impl FnOnce(&Pair)) {
+fn filtered_on(mut pair: TestPair, meanwhile: impl FnOnce(&TestPair)) {
     pair.up();
     let from = Instant::now();
     filter(&pair);
@@ -56,7 +56,7 @@ fn filtered_on(mut pair: Pair, meanwhile: impl FnOnce(&Pair)) {
         refused.out,
         refused.err
     );
-    mend(&pair);
+    remove_filter(&pair);
     pair.both_active();
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
@@ -68,7 +68,7 @@ fn filtered_beats_make_no_second_master() {
 }
 
 /// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
-fn drop_unnamed_questions(pair: &Pair) {
+fn drop_unnamed_questions(pair: &TestPair) {
     systole_lab::require_program("nft");
     let rules = "add table bridge port; add chain bridge port in { type filter hook forward priority 0; }; \
                  add rule bridge port in arp saddr ip 0.0.0.0 drop";
@@ -83,7 +83,7 @@ fn a_switch_that_drops_questions_without_a_sender_makes_no_second_master_either(
 }
 
 /// The last numbers of the service addresses that a machine has.
-fn held(member: &Member) -> BTreeSet<u8> {
+fn held(member: &TestNode) -> BTreeSet<u8> {
     let told = member.sh("ip -o -4 addr show dev eth0");
     let numbers = told.lines().filter_map(|line| line.split_once("inet 192.168.1.")?.1.split('/').next()?.parse().ok());
     numbers.filter(|number| *number > 200).collect()
@@ -102,7 +102,7 @@ fn two_that_boot_together_behind_such_a_switch_take_each_of_many_groups_once() {
     pair.beta.start();
     pair.wait("all addresses", |pair| Ok(held(&pair.alpha).union(&held(&pair.beta)).eq(&wanted)));
     pair.wait("both nodes to decide on each group", |pair| {
-        let decided = |group: &Group| group.here == "running" || group.why.contains("still answers for");
+        let decided = |group: &GroupJson| group.here == "running" || group.why.contains("still answers for");
         Ok(pair.both().iter().all(|member| member.live_status().groups.iter().all(decided)))
     });
     assert!(held(&pair.alpha).is_disjoint(&held(&pair.beta)), "{}", pair.logs());

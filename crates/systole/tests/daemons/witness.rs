@@ -17,9 +17,9 @@ mod s3;
 mod sharing;
 mod ssh;
 
-use crate::pair::{Member, Pair, pair_with, write};
+use crate::pair::{TestNode, TestPair, pair_with, write};
 use std::time::Instant;
-use systole_lab::Machine;
+use systole_lab::MachineSpec;
 
 pub const TIMES: &str = "keepalive 200ms\ndeadtime 3\ninitdead 6\n";
 /// For stores that start several processes for each request, which is slow on a busy machine.
@@ -30,43 +30,49 @@ const KEYS: &str = "auth 1\n1 sealed 3f9c1d7be2a04856b1f0c9d8e7a6b5c43f9c1d7be2a
 pub const THIRD: &str = "192.168.1.3";
 
 /// A pair with those lines in ha.cf, and a third machine with the same files. No daemon runs yet.
-pub fn three(times: &str, lines: &str) -> (Pair, Member) {
+pub fn three(times: &str, lines: &str) -> (TestPair, TestNode) {
     let pair = pair_with(&format!("{times}bcast eth0\nauto_failback off\nnode alpha beta\n{lines}\n"));
     pair.write("authkeys", KEYS, 0o600);
     let program = Some(env!("CARGO_BIN_EXE_systole").into());
-    let mut node =
-        pair.lab.machine(Machine { name: "pi".into(), address: format!("{THIRD}/24"), program, serial: None }).unwrap();
+    let mut node = pair
+        .lab
+        .machine(MachineSpec { name: "pi".into(), address: format!("{THIRD}/24"), program, serial: None })
+        .unwrap();
     node.watched_by(&pair.holders).unwrap();
     node.routed_by(crate::pair::CLIENT).unwrap();
     node.power_on().unwrap();
     for name in ["ha.cf", "haresources", "authkeys"] {
         write(&node, name, &std::fs::read_to_string(pair.alpha.node.disk("/etc/ha.d").join(name)).unwrap(), 0o600);
     }
-    (pair, Member::new(node))
+    (pair, TestNode::new(node))
 }
 
 /// Returns a pair with alpha active and a working witness daemon.
-fn witnessed(times: &str, line: &str) -> (Pair, Member) {
+fn witnessed(times: &str, line: &str) -> (TestPair, TestNode) {
     let (mut pair, mut pi) = three(times, line);
     pi.start();
     pair.up();
-    follow(&pair, "majority");
+    reload_periodically(&pair, "majority");
     (pair, pi)
 }
 
-fn voices(member: &Member) -> serde_json::Value {
+fn quorum_status(member: &TestNode) -> serde_json::Value {
     crate::asked::status(&member.node)["voices"].take()
 }
 
 /// Waits until all nodes of the pair that are on follow that rule.
-pub fn follow(pair: &Pair, rule: &str) {
+pub fn reload_periodically(pair: &TestPair, rule: &str) {
     pair.wait(&format!("the rule {rule}"), |pair| {
-        Ok(pair.both().into_iter().filter(|member| member.node.is_on()).all(|member| voices(member)["rule"] == rule))
+        Ok(pair
+            .both()
+            .into_iter()
+            .filter(|member| member.node.is_on())
+            .all(|member| quorum_status(member)["rule"] == rule))
     });
 }
 
 /// The switch passes nothing between the two nodes, and everything else.
-pub fn split(pair: &Pair, on: bool) {
+pub fn split(pair: &TestPair, on: bool) {
     for member in pair.both() {
         let words =
             ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", if on { "on" } else { "off" }];
@@ -75,7 +81,7 @@ pub fn split(pair: &Pair, on: bool) {
 }
 
 /// Asserts, for any witness, that a partition moves nothing and that an isolated active node stops its services.
-pub fn no_split_makes_two_owners(pair: &Pair) {
+pub fn assert_no_split_brain(pair: &TestPair) {
     let from = Instant::now();
     split(pair, true);
     // In upgrade tests beta may run a released version, which prints "hears it".
@@ -87,7 +93,7 @@ pub fn no_split_makes_two_owners(pair: &Pair) {
     split(pair, false);
     pair.both_active();
     pair.undisturbed("alpha", from);
-    follow(pair, "majority");
+    reload_periodically(pair, "majority");
 
     let cut = pair.alpha.node.silence(true).unwrap();
     pair.page("beta", cut);
@@ -102,14 +108,14 @@ pub fn no_split_makes_two_owners(pair: &Pair) {
 }
 
 #[track_caller]
-pub fn says(member: &Member, words: &[&str], code: i32, text: &str) {
+pub fn says(member: &TestNode, words: &[&str], code: i32, text: &str) {
     let (got, said) = output(member, words);
     assert!(got == Some(code) && said.contains(text), "{words:?}: {got:?}: {said}");
 }
 
 /// Waits until `systole status --verbose` has this exit status and text. Peer states lag by a heartbeat.
 #[track_caller]
-pub fn shows(pair: &Pair, member: &Member, code: i32, text: &str) {
+pub fn shows(pair: &TestPair, member: &TestNode, code: i32, text: &str) {
     let mut last = (None, String::new());
     let shown = pair.until(text, |pair| {
         // Each look starts a program, and other tests need the processors.
@@ -121,20 +127,24 @@ pub fn shows(pair: &Pair, member: &Member, code: i32, text: &str) {
 }
 
 /// The exit status of a command, and its output in one line.
-pub fn output(member: &Member, words: &[&str]) -> (Option<i32>, String) {
+pub fn output(member: &TestNode, words: &[&str]) -> (Option<i32>, String) {
     let done = member.systole(words);
     (done.code(), format!("{}{}", done.out, done.err).split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 #[test]
-fn with_a_machine_no_split_makes_two_owners() {
+fn witness_daemon_prevents_split_brain() {
     let (pair, pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
     shows(&pair, &pair.alpha, 0, "Quorum: 3 of 3 votes (2 needed); witness pi sees both nodes");
     says(&pair.beta, &["check"], 0, "Protection level 3 of 4: no partition causes a split brain");
     shows(&pair, &pi, 0, "This machine is a witness: it sees every node");
     says(&pi, &["standby"], 1, "this machine is a witness; run this command on a cluster node");
-    no_split_makes_two_owners(&pair);
-    assert!(pi.said().contains("voted to exclude alpha from the quorum at the request of beta"), "{}", pi.said());
+    assert_no_split_brain(&pair);
+    assert!(
+        pi.daemon_log().contains("voted to exclude alpha from the quorum at the request of beta"),
+        "{}",
+        pi.daemon_log()
+    );
 }
 
 #[test]
@@ -145,11 +155,13 @@ fn a_witness_is_found_by_its_name_alone_and_a_wrong_key_is_told_on_both_sides() 
     write(&pi.node, "authkeys", "auth 1\n1 sha1 the-key-of-another-pair\n", 0o600);
     pi.start();
     pair.up();
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
     shows(&pair, &pair.alpha, 1, "the witness pi is not usable: it does not answer");
-    pair.wait("the witness to say why", |_| Ok(pi.said().contains("match no cluster configured on this witness")));
+    pair.wait("the witness to say why", |_| {
+        Ok(pi.daemon_log().contains("match no cluster configured on this witness"))
+    });
     write(&pi.node, "authkeys", KEYS, 0o600);
-    follow(&pair, "majority");
+    reload_periodically(&pair, "majority");
     says(&pair.alpha, &["witness", "test"], 0, "The witness pi answers in");
 }
 
@@ -160,16 +172,16 @@ fn a_witness_that_is_restarted_or_gone_stops_nobody_and_the_pair_goes_on_as_a_pa
     pi.stop();
     pi.start();
     pair.settled("alpha");
-    follow(&pair, "majority");
+    reload_periodically(&pair, "majority");
     pi.power_cut();
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
     pair.undisturbed("alpha", from);
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
 }
 
 #[test]
-fn without_both_other_voices_a_person_decides_also_after_a_restart() {
+fn node_without_quorum_waits_for_an_operator_after_a_restart() {
     let (mut pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
     pair.beta.stop();
     pi.power_cut();
@@ -191,8 +203,8 @@ fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
     pair.edit(|text| format!("{text}{line}"));
     pi.sh(&format!("echo '{line}' >>/etc/ha.d/ha.cf"));
     pi.start();
-    let reload = |pair: &mut Pair| {
-        for side in systole_lab::Side::BOTH {
+    let reload = |pair: &mut TestPair| {
+        for side in systole_lab::PairSide::BOTH {
             says(pair.at(side), &["reload", "--no-wait"], 0, "");
             pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
             pair.at_mut(side).start();
@@ -201,7 +213,7 @@ fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
         }
     };
     reload(&mut pair);
-    follow(&pair, "majority");
+    reload_periodically(&pair, "majority");
     pair.edit(|text| text.replace(&line, ""));
     reload(&mut pair);
     pair.undisturbed("alpha", from);

@@ -13,12 +13,12 @@ fn digests_are_those_of_the_original() {
     let mut methods = std::collections::BTreeMap::new();
     for entry in json.as_array().unwrap() {
         let method = match entry["method"].as_str().unwrap() {
-            "crc" => Method::Crc,
-            "md5" => Method::Md5,
-            "sha1" => Method::Sha1,
+            "crc" => DigestMethod::Crc,
+            "md5" => DigestMethod::Md5,
+            "sha1" => DigestMethod::Sha1,
             other => panic!("unknown method {other}"),
         };
-        let secret = Secret::new(method, entry["key"].as_str().unwrap().as_bytes().to_vec());
+        let secret = PreparedSecret::new(method, entry["key"].as_str().unwrap().as_bytes().to_vec());
         let text = digest(&secret, &unhex(entry["data_hex"].as_str().unwrap()));
         let expected = entry["digest"].as_str().unwrap();
         assert_eq!(std::str::from_utf8(text.as_bytes()).unwrap(), expected, "{entry}");
@@ -38,7 +38,7 @@ fn a_number_prints_as_c_prints_it() {
 
 #[test]
 fn a_digest_matches_only_itself() {
-    let text = digest(&Secret::new(Method::Crc, Vec::new()), b"123456789");
+    let text = digest(&PreparedSecret::new(DigestMethod::Crc, Vec::new()), b"123456789");
     assert!(text.matches(b"765e7680"));
     for other in [&b"765E7680"[..], b"0765e7680", b"765e768", b"765e76801", b"", b"765e7681"] {
         assert!(!text.matches(other));
@@ -47,6 +47,6 @@ fn a_digest_matches_only_itself() {
 
 #[test]
 fn a_secret_is_not_shown() {
-    let shown = format!("{:?}", Secret::new(Method::Md5, b"AB".to_vec()));
+    let shown = format!("{:?}", PreparedSecret::new(DigestMethod::Md5, b"AB".to_vec()));
     assert!(!shown.contains("AB") && !shown.contains("65"), "{shown}");
 }

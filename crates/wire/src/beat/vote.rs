@@ -10,14 +10,17 @@
 //! Version 7 appends `/NAME/VALUE/ANSWERED/PASSED`: the challenge and the response, each with two empty parts when
 //! absent.
 
-use super::{Parts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
+use super::{SplitParts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
 use systole_core::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
-use systole_core::vote::{Cause, Challenge, Motion, Newest, Response, Seat, Vote};
+use systole_core::vote::{
+    ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, StoreChallenge, StoreHead, Vote,
+};
 
 const EXTENDED: u8 = 0x80;
 const ISOLATED: u8 = 0x40;
 const DISK_FAILED: u8 = 0x20;
-const CAUSES: [(Cause, &str); 3] = [(Cause::Sign, "p"), (Cause::Silence, "s"), (Cause::Taken, "t")];
+const CAUSES: [(ExclusionCause, &str); 3] =
+    [(ExclusionCause::Sign, "p"), (ExclusionCause::Silence, "s"), (ExclusionCause::Taken, "t")];
 
 pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
     let part = |out: &mut String, number: Option<u64>| {
@@ -31,15 +34,15 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
     let extensions = [(vote.extended, EXTENDED), (vote.isolated, ISOLATED), (vote.disk_failed, DISK_FAILED)];
     part(out, Some(extensions.iter().filter(|(set, _)| *set).fold(vote.misses, |bits, (_, bit)| bits | bit).into()));
     out.push('/');
-    if let Some(Motion { against, cause }) = vote.motion {
+    if let Some(ExclusionRequest { against, cause }) = vote.exclusion_request {
         out.push_str(letter(&CAUSES, cause));
         push_hex(out, against.0.into());
     }
-    part(out, vote.out.map(|seat| seat.0.into()));
+    part(out, vote.excluded.map(|seat| seat.0.into()));
     part(out, vote.spares.map(|seat| seat.0.into()));
-    part(out, Some(vote.backs_ms.into()));
-    part(out, vote.folder.map(|newest| newest.mark.into()));
-    part(out, vote.folder.map(|newest| newest.number));
+    part(out, Some(vote.withdrawal_ms.into()));
+    part(out, vote.store.map(|newest| newest.identity.into()));
+    part(out, vote.store.map(|newest| newest.number));
     if version >= BEAT_WITH_CHALLENGE {
         part(out, vote.challenge.map(|challenge| challenge.number));
         part(out, vote.challenge.map(|challenge| challenge.value.into()));
@@ -49,23 +52,23 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
 }
 
 pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
-    let mut parts = Parts { rest: Some(value), mark: b'/' };
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let (third, number) = (eight_digits(parts.next()?)?, hex(parts.next()?)?);
     let flags = hex(parts.next()?).filter(|flags| *flags < 8 || version > BEAT_VERSION)?;
     let bits: u8 = small(parts.next()?)?;
     let extensions = if bits == u8::MAX { 0 } else { bits & (EXTENDED | ISOLATED | DISK_FAILED) };
     let motion = optional(parts.next()?, |text| {
         let (cause, seat) = text.split_at_checked(1)?;
-        Some(Motion { against: Seat(small(seat)?), cause: of_letter(&CAUSES, cause)? })
+        Some(ExclusionRequest { against: NodeIndex(small(seat)?), cause: of_letter(&CAUSES, cause)? })
     })?;
-    let mut seat = || Some(optional(parts.next()?, small)?.map(Seat));
+    let mut seat = || Some(optional(parts.next()?, small)?.map(NodeIndex));
     let (out, spares) = (seat()?, seat()?);
     let backs_ms = small(parts.next()?)?;
-    let folder = pair(&mut parts, small, hex)?.map(|(mark, number)| Newest { mark, number });
+    let folder = pair(&mut parts, small, hex)?.map(|(mark, number)| StoreHead { identity: mark, number });
     let (mut challenge, mut response) = (None, None);
     if version >= BEAT_WITH_CHALLENGE && parts.rest.is_some() {
-        challenge = pair(&mut parts, hex, small)?.map(|(number, value)| Challenge { number, value });
-        response = pair(&mut parts, small, super::flag)?.map(|(value, passed)| Response { value, passed });
+        challenge = pair(&mut parts, hex, small)?.map(|(number, value)| StoreChallenge { number, value });
+        response = pair(&mut parts, small, super::flag)?.map(|(value, passed)| ChallengeResponse { value, passed });
     }
     let [reaches, asks, missed] = [1, 2, 4].map(|flag| flags & flag != 0);
     let [extended, isolated, disk_failed] = [EXTENDED, ISOLATED, DISK_FAILED].map(|bit| extensions & bit != 0);
@@ -76,11 +79,11 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
         asks,
         misses: bits & !extensions,
         missed,
-        motion,
-        out,
+        exclusion_request: motion,
+        excluded: out,
         spares,
-        backs_ms,
-        folder,
+        withdrawal_ms: backs_ms,
+        store: folder,
         extended,
         isolated,
         disk_failed,
@@ -92,7 +95,7 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
 
 /// Parses two parts that must be both empty or both valid.
 fn pair<A, B>(
-    parts: &mut Parts<'_>,
+    parts: &mut SplitParts<'_>,
     first: fn(&str) -> Option<A>,
     second: fn(&str) -> Option<B>,
 ) -> Option<Option<(A, B)>> {

@@ -3,8 +3,8 @@
 
 use super::*;
 
-fn text(bytes: &[u8]) -> Value<'_> {
-    Value::Text(bytes)
+fn text(bytes: &[u8]) -> FieldValue<'_> {
+    FieldValue::Text(bytes)
 }
 
 #[test]
@@ -20,7 +20,7 @@ fn names_are_short_and_plain() {
 fn a_name_comes_once_and_auth_is_taken() {
     let mut frame = Frame::new();
     frame.push("t", text(b"status")).unwrap();
-    assert_eq!(frame.push("t", Value::Binary(&[])), Err(FieldError::Duplicate));
+    assert_eq!(frame.push("t", FieldValue::Binary(&[])), Err(FieldError::Duplicate));
     assert_eq!(frame.push("auth", text(b"1 0")), Err(FieldError::Duplicate));
     assert_eq!(frame.fields().len(), 1);
 }
@@ -40,7 +40,7 @@ fn there_are_at_most_64_fields_with_the_signature() {
 fn the_longer_form_counts() {
     let mut frame = Frame::new();
     // 50,000 bytes are 66,668 in base64.
-    assert_eq!(frame.push("b", Value::Binary(&[0; 50_000])), Err(FieldError::TooLong));
+    assert_eq!(frame.push("b", FieldValue::Binary(&[0; 50_000])), Err(FieldError::TooLong));
     frame.push("t", text(&[b'x'; 50_000])).unwrap();
     assert_eq!(frame.push("u", text(&[b'x'; 15_000])), Err(FieldError::TooLong));
     frame.push("v", text(&[b'x'; 14_000])).unwrap();
@@ -50,6 +50,6 @@ fn the_longer_form_counts() {
 fn bytes_that_one_form_cannot_carry_are_refused() {
     for bad in [&b"a\0b"[..], b"a\x13b"] {
         assert_eq!(Frame::new().push("t", text(bad)), Err(FieldError::BadText));
-        Frame::new().push("t", Value::Binary(bad)).unwrap();
+        Frame::new().push("t", FieldValue::Binary(bad)).unwrap();
     }
 }

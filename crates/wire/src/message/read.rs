@@ -1,15 +1,15 @@
 //! Builds a message from the fields of a frame.
 
-use super::fields::Fields;
-use super::{IPFAIL, Stamp};
+use super::fields::FrameReader;
+use super::{IPFAIL, MessageStamp};
 use crate::beat;
 use crate::frame::Frame;
-use crate::reject::Reject;
-use systole_core::message::Hold;
-use systole_core::{Beat, Body, Generation, Message, NodeState, Sequence};
+use crate::reject::DecodeError;
+use systole_core::message::LegacyGroupSet;
+use systole_core::{Beat, Generation, Message, MessageBody, NodeState, Sequence};
 
-pub(super) fn read(frame: &Frame) -> Result<(Message, Stamp), Reject> {
-    let fields = Fields(frame);
+pub(super) fn read(frame: &Frame) -> Result<(Message, MessageStamp), DecodeError> {
+    let fields = FrameReader(frame);
     let kind = fields.text("t")?;
     let from = fields.node("src")?;
     let stamp = read_stamp(&fields)?;
@@ -17,7 +17,7 @@ pub(super) fn read(frame: &Frame) -> Result<(Message, Stamp), Reject> {
     let sequence = if kind.starts_with("NS_") { None } else { Some(Sequence(fields.hex("seq")?)) };
     let generation = fields.hex_if("hg")?.map(Generation);
     if generation.is_none() && kind != "NS_st" {
-        return Err(Reject::Missing("hg"));
+        return Err(DecodeError::Missing("hg"));
     }
     let message = Message {
         from,
@@ -31,115 +31,118 @@ pub(super) fn read(frame: &Frame) -> Result<(Message, Stamp), Reject> {
     Ok((message, stamp))
 }
 
-fn read_stamp(fields: &Fields) -> Result<Stamp, Reject> {
+fn read_stamp(fields: &FrameReader) -> Result<MessageStamp, DecodeError> {
     let sent_at_s = fields.hex("ts")?;
     if sent_at_s == 0 {
-        return Err(Reject::BadValue("ts"));
+        return Err(DecodeError::BadValue("ts"));
     }
-    let ttl = u32::try_from(fields.decimal_if("ttl")?.unwrap_or(0)).map_err(|_| Reject::BadValue("ttl"))?;
-    Ok(Stamp { sent_at_s, load: fields.owned_if("ld")?.unwrap_or_default(), ttl })
+    let ttl = u32::try_from(fields.decimal_if("ttl")?.unwrap_or(0)).map_err(|_| DecodeError::BadValue("ttl"))?;
+    Ok(MessageStamp { sent_at_s, load: fields.owned_if("ld")?.unwrap_or_default(), ttl })
 }
 
-fn read_beat(fields: &Fields) -> Result<Option<Beat>, Reject> {
+fn read_beat(fields: &FrameReader) -> Result<Option<Beat>, DecodeError> {
     let Some(text) = fields.any_text_if("sy")? else { return Ok(None) };
     let replicas = fields.any_text_if(beat::replica::FIELD)?.map(beat::replica::decode).unwrap_or_default();
     Ok(Some(Beat { replicas, ..beat::decode(text)? }))
 }
 
-fn read_body(kind: &str, fields: &Fields) -> Result<Body, Reject> {
+fn read_body(kind: &str, fields: &FrameReader) -> Result<MessageBody, DecodeError> {
     Ok(match kind {
-        "status" => Body::Status {
+        "status" => MessageBody::Status {
             state: read_state(fields)?,
             deadtime_ms: fields.hex_if("dt")?,
             flow_control: fields.text_if("protocol")?.is_some(),
             beat: read_beat(fields)?.map(std::sync::Arc::new),
         },
-        "NS_ackmsg" => Body::Ack { sequence: Sequence(fields.hex("ackseq")?) },
+        "NS_ackmsg" => MessageBody::Ack { sequence: Sequence(fields.hex("ackseq")?) },
         // The one place where Heartbeat writes sequence numbers in decimal.
-        "NS_rexmit" => {
-            Body::Rexmit { first: Sequence(fields.decimal("firstseq")?), last: Sequence(fields.decimal("lastseq")?) }
-        }
-        "NS_nak_rexmit" => Body::RexmitRefused {
+        "NS_rexmit" => MessageBody::Rexmit {
+            first: Sequence(fields.decimal("firstseq")?),
+            last: Sequence(fields.decimal("lastseq")?),
+        },
+        "NS_nak_rexmit" => MessageBody::RexmitRefused {
             first: Sequence(fields.hex("firstseq")?),
             info: fields.owned_if("info")?.unwrap_or_default(),
         },
-        "reqnodes" => Body::ReqNodes,
-        "repnodes" => Body::RepNodes { nodes: fields.nodes_if("nodelist")?, deleted: fields.nodes_if("delnodelist")? },
-        "starting" => Body::Starting,
-        "resource" => Body::Resource {
+        "reqnodes" => MessageBody::ReqNodes,
+        "repnodes" => {
+            MessageBody::RepNodes { nodes: fields.nodes_if("nodelist")?, deleted: fields.nodes_if("delnodelist")? }
+        }
+        "starting" => MessageBody::Starting,
+        "resource" => MessageBody::Resource {
             hold: read_hold(fields)?,
             full: fields.text_if("rtype")? == Some("full"),
             stable: read_stable(fields)?,
             info: fields.owned_if("info")?,
         },
         "ask_resources" => {
-            Body::AskResources { hold: read_hold(fields)?, info: fields.owned_if("info")?.unwrap_or_default() }
+            MessageBody::AskResources { hold: read_hold(fields)?, info: fields.owned_if("info")?.unwrap_or_default() }
         }
-        "hb_takeover" => Body::Takeover { hold: read_takeover(fields)? },
-        "ip-request" => Body::IpRequest { key: fields.owned("ipaddr")? },
-        "ip-request-resp" => Body::IpRequestReply {
+        "hb_takeover" => MessageBody::Takeover { hold: read_takeover(fields)? },
+        "ip-request" => MessageBody::IpRequest { key: fields.owned("ipaddr")? },
+        "ip-request-resp" => MessageBody::IpRequestReply {
             key: fields.owned("ipaddr")?,
             we_own: fields.text_if("weown")? == Some("yes"),
             ok: fields.text_if("ok")? == Some("OK"),
         },
-        "stonith" => Body::Stonith { node: fields.node("node")?.into(), result: fields.owned("result")? },
-        "shutdone" => Body::ShutDone,
-        "query-cstatus" => Body::QueryClient { client: fields.owned("cn")?, asker: fields.owned("from_id")? },
-        "respond-cstatus" => Body::RespondClient {
+        "stonith" => MessageBody::Stonith { node: fields.node("node")?.into(), result: fields.owned("result")? },
+        "shutdone" => MessageBody::ShutDone,
+        "query-cstatus" => MessageBody::QueryClient { client: fields.owned("cn")?, asker: fields.owned("from_id")? },
+        "respond-cstatus" => MessageBody::RespondClient {
             client: fields.owned("cn")?,
             asker: fields.owned("to_id")?,
             online: fields.text_if("cs")? == Some("online"),
         },
-        "num_ping_nodes" if is_ipfail(fields)? => Body::PingCount { count: fields.decimal("num_ping")? },
-        "you_are_dead" if is_ipfail(fields)? => Body::YouAreDead,
-        "abort_giveup" if is_ipfail(fields)? => Body::AbortGiveup,
-        super::ASK_LINES => Body::AskLines { number: fields.hex("number")?, part: fields.short("part")? },
-        super::LINES => Body::Lines {
+        "num_ping_nodes" if is_ipfail(fields)? => MessageBody::PingCount { count: fields.decimal("num_ping")? },
+        "you_are_dead" if is_ipfail(fields)? => MessageBody::YouAreDead,
+        "abort_giveup" if is_ipfail(fields)? => MessageBody::AbortGiveup,
+        super::ASK_LINES => MessageBody::AskLines { number: fields.hex("number")?, part: fields.short("part")? },
+        super::LINES => MessageBody::Lines {
             number: fields.hex("number")?,
             part: fields.short("part")?,
             parts: fields.short("parts")?,
             text: fields.owned("info")?,
         },
-        other => Body::Other { kind: other.to_owned() },
+        other => MessageBody::Other { kind: other.to_owned() },
     })
 }
 
 /// Whether the message is addressed to ipfail. Other Heartbeat clients may use the same message types.
-fn is_ipfail(fields: &Fields) -> Result<bool, Reject> {
+fn is_ipfail(fields: &FrameReader) -> Result<bool, DecodeError> {
     Ok(fields.text_if("to_id")? == Some(IPFAIL))
 }
 
-fn read_state(fields: &Fields) -> Result<NodeState, Reject> {
+fn read_state(fields: &FrameReader) -> Result<NodeState, DecodeError> {
     match fields.text("st")? {
         "init" => Ok(NodeState::Init),
         "up" => Ok(NodeState::Up),
         "active" => Ok(NodeState::Active),
         "dead" => Ok(NodeState::Dead),
         "ping" => Ok(NodeState::Ping),
-        _ => Err(Reject::BadValue("st")),
+        _ => Err(DecodeError::BadValue("st")),
     }
 }
 
-fn read_hold(fields: &Fields) -> Result<Hold, Reject> {
+fn read_hold(fields: &FrameReader) -> Result<LegacyGroupSet, DecodeError> {
     match fields.text("rsc_hold")? {
-        "none" => Ok(Hold::None),
-        "local" => Ok(Hold::Local),
-        "foreign" => Ok(Hold::Foreign),
-        "all" => Ok(Hold::All),
-        _ => Err(Reject::BadValue("rsc_hold")),
+        "none" => Ok(LegacyGroupSet::None),
+        "local" => Ok(LegacyGroupSet::Local),
+        "foreign" => Ok(LegacyGroupSet::Foreign),
+        "all" => Ok(LegacyGroupSet::All),
+        _ => Err(DecodeError::BadValue("rsc_hold")),
     }
 }
 
 /// Reads the groups of an `hb_takeover`. Heartbeat treats `failback` as `all` here.
-fn read_takeover(fields: &Fields) -> Result<Hold, Reject> {
-    if fields.text_if("rsc_hold")? == Some("failback") { Ok(Hold::All) } else { read_hold(fields) }
+fn read_takeover(fields: &FrameReader) -> Result<LegacyGroupSet, DecodeError> {
+    if fields.text_if("rsc_hold")? == Some("failback") { Ok(LegacyGroupSet::All) } else { read_hold(fields) }
 }
 
-fn read_stable(fields: &Fields) -> Result<Option<bool>, Reject> {
+fn read_stable(fields: &FrameReader) -> Result<Option<bool>, DecodeError> {
     match fields.text_if("isstable")? {
         None => Ok(None),
         Some("1") => Ok(Some(true)),
         Some("0") => Ok(Some(false)),
-        Some(_) => Err(Reject::BadValue("isstable")),
+        Some(_) => Err(DecodeError::BadValue("isstable")),
     }
 }

@@ -2,27 +2,29 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::auth::Method;
-use crate::frame::Value;
-use crate::keys::Keys;
+use crate::auth::DigestMethod;
+use crate::frame::FieldValue;
+use crate::keys::KeyRing;
 use crate::netstring::{decode_net, encode_net};
 use crate::text::{decode_text, encode_text};
-use systole_core::message::Hold;
-use systole_core::{Beat, Body, Claim, ClaimState, Fitness, Generation, GroupId, Hears, NodeName, NodeState, Sequence};
+use systole_core::message::LegacyGroupSet;
+use systole_core::{
+    Beat, Claim, ClaimState, Fitness, Generation, GroupId, MessageBody, NodeName, NodeState, PeerAck, Sequence,
+};
 
-fn keys() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"k".to_vec())]).unwrap()
+fn keys() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"k".to_vec())]).unwrap()
 }
 
 fn frame(fields: &[(&str, &str)]) -> Frame {
     let mut frame = Frame::new();
     for (name, value) in fields {
-        frame.push(name, Value::Text(value.as_bytes())).unwrap();
+        frame.push(name, FieldValue::Text(value.as_bytes())).unwrap();
     }
     frame
 }
 
-fn read(fields: &[(&str, &str)]) -> Result<(Message, Stamp), Reject> {
+fn read(fields: &[(&str, &str)]) -> Result<(Message, MessageStamp), DecodeError> {
     let bytes = encode_net(&frame(fields), &keys());
     decode(decode_net(&bytes, &keys()).unwrap()).map(Verified::into_inner)
 }
@@ -42,12 +44,12 @@ fn with<'a>(name: &'a str, value: &'a str) -> Vec<(&'a str, &'a str)> {
 fn what_every_message_needs_is_named_when_it_is_missing() {
     read(&BEAT).unwrap();
     for (name, _) in BEAT {
-        assert_eq!(read(&without(name)), Err(Reject::Missing(name)));
+        assert_eq!(read(&without(name)), Err(DecodeError::Missing(name)));
     }
 }
 
 #[test]
-fn values_that_are_none_are_refused_by_field() {
+fn invalid_value_is_reported_with_its_field() {
     for (name, value) in [
         ("ts", "0"),
         ("ts", ""),
@@ -62,9 +64,9 @@ fn values_that_are_none_are_refused_by_field() {
         ("t", "a\x1b[2J"),
         ("srcuuid", "not binary"),
     ] {
-        assert_eq!(read(&with(name, value)), Err(Reject::BadValue(name)), "{name}={value:?}");
+        assert_eq!(read(&with(name, value)), Err(DecodeError::BadValue(name)), "{name}={value:?}");
     }
-    assert_eq!(read(&with("sy", "1 d=zz")), Err(Reject::BadBeat));
+    assert_eq!(read(&with("sy", "1 d=zz")), Err(DecodeError::BadBeat));
 }
 
 #[test]
@@ -83,39 +85,39 @@ fn a_rexmit_counts_in_decimal_and_everything_else_in_hex() {
     let common = [("src", "alpha"), ("hg", "1"), ("ts", "1")];
     let body = |own: &[(&'static str, &'static str)]| read(&[own, &common].concat()).unwrap().0.body;
     let (first, last) = (Sequence(16), Sequence(20));
-    assert_eq!(body(&[("t", "NS_rexmit"), ("firstseq", "16"), ("lastseq", "20")]), Body::Rexmit { first, last });
+    assert_eq!(body(&[("t", "NS_rexmit"), ("firstseq", "16"), ("lastseq", "20")]), MessageBody::Rexmit { first, last });
     let info = String::new();
-    assert_eq!(body(&[("t", "NS_nak_rexmit"), ("firstseq", "10")]), Body::RexmitRefused { first, info });
-    assert_eq!(body(&[("t", "NS_ackmsg"), ("ackseq", "10")]), Body::Ack { sequence: first });
+    assert_eq!(body(&[("t", "NS_nak_rexmit"), ("firstseq", "10")]), MessageBody::RexmitRefused { first, info });
+    assert_eq!(body(&[("t", "NS_ackmsg"), ("ackseq", "10")]), MessageBody::Ack { sequence: first });
     let hex = read(&[&[("t", "NS_rexmit"), ("firstseq", "1a"), ("lastseq", "20")], &common[..]].concat());
-    assert_eq!(hex, Err(Reject::BadValue("firstseq")));
+    assert_eq!(hex, Err(DecodeError::BadValue("firstseq")));
 }
 
 #[test]
 fn a_takeover_of_failback_means_all() {
     let message = read(&[&with("t", "hb_takeover")[..], &[("rsc_hold", "failback")]].concat()).unwrap().0;
-    assert_eq!(message.body, Body::Takeover { hold: Hold::All });
+    assert_eq!(message.body, MessageBody::Takeover { hold: LegacyGroupSet::All });
 }
 
 #[test]
 fn an_unknown_type_is_carried_by_name_only() {
     let message = read(&with("t", "hbapi-clstat")).unwrap().0;
-    assert_eq!(message.body, Body::Other { kind: "hbapi-clstat".to_owned() });
+    assert_eq!(message.body, MessageBody::Other { kind: "hbapi-clstat".to_owned() });
 }
 
-fn our_beat(claims: u32) -> (Message, Stamp) {
+fn our_beat(claims: u32) -> (Message, MessageStamp) {
     let node = |name: &str| NodeName::new(name).unwrap();
     let claim =
         |i: u32| Claim { group: GroupId(i), state: ClaimState::Running, epoch: 5, fitness: Fitness::Fit, to: None };
-    let hears = Hears { node: node("dracofeu"), generation: Generation(0x6b03_2a58), sequence: Sequence(0x1f) };
+    let hears = PeerAck { node: node("dracofeu"), generation: Generation(0x6b03_2a58), sequence: Sequence(0x1f) };
     let beat = Beat {
         version: 1,
         configuration: 0x1a2b_3c4d,
-        hears: vec![hears],
+        acks: vec![hears],
         claims: (0..claims).map(claim).collect(),
         ..Beat::default()
     };
-    let body = Body::Status {
+    let body = MessageBody::Status {
         state: NodeState::Active,
         deadtime_ms: Some(10_000),
         flow_control: true,
@@ -130,7 +132,7 @@ fn our_beat(claims: u32) -> (Message, Stamp) {
         sequence: Some(Sequence(0xfff)),
         body,
     };
-    (message, Stamp { sent_at_s: 0x6b03_2a58, load: "0.00 0.01 0.05 1/123 45678".to_owned(), ttl: 3 })
+    (message, MessageStamp { sent_at_s: 0x6b03_2a58, load: "0.00 0.01 0.05 1/123 45678".to_owned(), ttl: 3 })
 }
 
 #[test]
@@ -160,21 +162,21 @@ fn what_receivers_would_refuse_is_not_written() {
     let (message, stamp) = our_beat(0);
     let bad = |body| encode(&Message { body, ..message.clone() }, &stamp);
     let key = "web\nauth=1 0".to_owned();
-    assert_eq!(bad(Body::IpRequest { key }), Err(EncodeError::BadValue("ipaddr")));
+    assert_eq!(bad(MessageBody::IpRequest { key }), Err(EncodeError::BadValue("ipaddr")));
     let (node, result) = ("no node".to_owned(), "OK".to_owned());
-    assert!(matches!(bad(Body::Stonith { node, result }), Err(EncodeError::BadNode("node", _))));
+    assert!(matches!(bad(MessageBody::Stonith { node, result }), Err(EncodeError::BadNode("node", _))));
     let nodes = (0..300).map(|i| NodeName::new(&format!("n{i}")).unwrap()).collect();
-    assert_eq!(bad(Body::RepNodes { nodes, deleted: vec![] }), Err(EncodeError::TooMany));
+    assert_eq!(bad(MessageBody::RepNodes { nodes, deleted: vec![] }), Err(EncodeError::TooMany));
 }
 
 #[test]
-fn parts_of_lines_go_both_ways_and_a_part_that_is_none_is_refused() {
+fn configuration_parts_round_trip_and_invalid_ones_are_rejected() {
     let body = |own: &[(&'static str, &'static str)]| {
         read(&[own, &[("src", "alpha"), ("hg", "1"), ("ts", "1")]].concat()).map(|read| read.0.body)
     };
     for wanted in [
-        Body::AskLines { number: u64::MAX, part: 3 },
-        Body::Lines { number: 7, part: 0, parts: 2, text: "[\"node alpha\"".into() },
+        MessageBody::AskLines { number: u64::MAX, part: 3 },
+        MessageBody::Lines { number: 7, part: 0, parts: 2, text: "[\"node alpha\"".into() },
     ] {
         let message = Message {
             from: NodeName::new("alpha").unwrap(),
@@ -185,11 +187,11 @@ fn parts_of_lines_go_both_ways_and_a_part_that_is_none_is_refused() {
             sequence: None,
             body: wanted,
         };
-        let frame = encode(&message, &Stamp { sent_at_s: 1, load: String::new(), ttl: 3 }).unwrap();
+        let frame = encode(&message, &MessageStamp { sent_at_s: 1, load: String::new(), ttl: 3 }).unwrap();
         let bytes = encode_net(&frame, &keys());
         assert_eq!(decode(decode_net(&bytes, &keys()).unwrap()).unwrap().into_inner().0, message);
     }
-    let refused = Err(Reject::BadValue("part"));
+    let refused = Err(DecodeError::BadValue("part"));
     assert_eq!(body(&[("t", "NS_sy_ask"), ("number", "1"), ("part", "10000")]), refused);
-    assert_eq!(body(&[("t", "NS_sy_lines"), ("number", "1"), ("part", "0")]), Err(Reject::Missing("parts")));
+    assert_eq!(body(&[("t", "NS_sy_lines"), ("number", "1"), ("part", "0")]), Err(DecodeError::Missing("parts")));
 }

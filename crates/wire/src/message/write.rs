@@ -1,19 +1,19 @@
 //! Converts a message to fields, in the order in which Heartbeat writes them.
 
-use super::{EncodeError, IPFAIL, NODES_MAX, Stamp, is_clean};
+use super::{EncodeError, IPFAIL, MessageStamp, NODES_MAX, is_clean};
 use crate::beat;
-use crate::frame::{Frame, Value};
-use systole_core::message::Hold;
-use systole_core::{Beat, Body, Message, NodeName, Uuid};
+use crate::frame::{FieldValue, Frame};
+use systole_core::message::LegacyGroupSet;
+use systole_core::{Beat, Message, MessageBody, NodeName, Uuid};
 
 type Name = &'static str;
 
 const HEX: &[u8; 16] = b"0123456789abcdef";
 
-pub(super) fn write(message: &Message, stamp: &Stamp) -> Result<Frame, EncodeError> {
+pub(super) fn write(message: &Message, stamp: &MessageStamp) -> Result<Frame, EncodeError> {
     let kind = kind(&message.body);
     let unsequenced = kind.starts_with("NS_");
-    let mut out = Writer(Frame::new());
+    let mut out = FrameWriter(Frame::new());
     let dest = message.to.as_ref();
     write_body(&mut out, kind, &message.body, dest)?;
     out.uuid("destuuid", message.to_uuid)?;
@@ -36,47 +36,52 @@ pub(super) fn write(message: &Message, stamp: &Stamp) -> Result<Frame, EncodeErr
 }
 
 /// The value of the message type field, `t`.
-fn kind(body: &Body) -> &str {
+fn kind(body: &MessageBody) -> &str {
     match body {
-        Body::Status { .. } => "status",
-        Body::Ack { .. } => "NS_ackmsg",
-        Body::Rexmit { .. } => "NS_rexmit",
-        Body::RexmitRefused { .. } => "NS_nak_rexmit",
-        Body::ReqNodes => "reqnodes",
-        Body::RepNodes { .. } => "repnodes",
-        Body::Starting => "starting",
-        Body::Resource { .. } => "resource",
-        Body::AskResources { .. } => "ask_resources",
-        Body::Takeover { .. } => "hb_takeover",
-        Body::IpRequest { .. } => "ip-request",
-        Body::IpRequestReply { .. } => "ip-request-resp",
-        Body::Stonith { .. } => "stonith",
-        Body::ShutDone => "shutdone",
-        Body::QueryClient { .. } => "query-cstatus",
-        Body::RespondClient { .. } => "respond-cstatus",
-        Body::PingCount { .. } => "num_ping_nodes",
-        Body::YouAreDead => "you_are_dead",
-        Body::AbortGiveup => "abort_giveup",
-        Body::AskLines { .. } => super::ASK_LINES,
-        Body::Lines { .. } => super::LINES,
-        Body::Other { kind } => kind,
+        MessageBody::Status { .. } => "status",
+        MessageBody::Ack { .. } => "NS_ackmsg",
+        MessageBody::Rexmit { .. } => "NS_rexmit",
+        MessageBody::RexmitRefused { .. } => "NS_nak_rexmit",
+        MessageBody::ReqNodes => "reqnodes",
+        MessageBody::RepNodes { .. } => "repnodes",
+        MessageBody::Starting => "starting",
+        MessageBody::Resource { .. } => "resource",
+        MessageBody::AskResources { .. } => "ask_resources",
+        MessageBody::Takeover { .. } => "hb_takeover",
+        MessageBody::IpRequest { .. } => "ip-request",
+        MessageBody::IpRequestReply { .. } => "ip-request-resp",
+        MessageBody::Stonith { .. } => "stonith",
+        MessageBody::ShutDone => "shutdone",
+        MessageBody::QueryClient { .. } => "query-cstatus",
+        MessageBody::RespondClient { .. } => "respond-cstatus",
+        MessageBody::PingCount { .. } => "num_ping_nodes",
+        MessageBody::YouAreDead => "you_are_dead",
+        MessageBody::AbortGiveup => "abort_giveup",
+        MessageBody::AskLines { .. } => super::ASK_LINES,
+        MessageBody::Lines { .. } => super::LINES,
+        MessageBody::Other { kind } => kind,
     }
 }
 
 /// Writes the type, the destination and the type's own fields. Two types have the destination in an unusual position.
-fn write_body(out: &mut Writer, kind: &str, body: &Body, dest: Option<&NodeName>) -> Result<(), EncodeError> {
-    if let Body::RepNodes { .. } = body {
+fn write_body(
+    out: &mut FrameWriter,
+    kind: &str,
+    body: &MessageBody,
+    dest: Option<&NodeName>,
+) -> Result<(), EncodeError> {
+    if let MessageBody::RepNodes { .. } = body {
         out.node_if("dest", dest)?;
     }
     out.text("t", kind)?;
-    if let Body::RexmitRefused { first, .. } = body {
+    if let MessageBody::RexmitRefused { first, .. } = body {
         out.hex("firstseq", first.0)?;
     }
-    if !matches!(body, Body::RepNodes { .. }) {
+    if !matches!(body, MessageBody::RepNodes { .. }) {
         out.node_if("dest", dest)?;
     }
     match body {
-        Body::Status { state, deadtime_ms, flow_control, beat } => {
+        MessageBody::Status { state, deadtime_ms, flow_control, beat } => {
             out.text("st", state.as_str())?;
             if let Some(ms) = deadtime_ms {
                 out.hex("dt", *ms)?;
@@ -86,49 +91,49 @@ fn write_body(out: &mut Writer, kind: &str, body: &Body, dest: Option<&NodeName>
             }
             beat.as_ref().map_or(Ok(()), |beat| out.beat(beat))
         }
-        Body::Ack { sequence } => out.hex("ackseq", sequence.0),
+        MessageBody::Ack { sequence } => out.hex("ackseq", sequence.0),
         // Heartbeat expects decimal sequence numbers in this message only.
-        Body::Rexmit { first, last } => {
+        MessageBody::Rexmit { first, last } => {
             out.decimal("firstseq", first.0)?;
             out.decimal("lastseq", last.0)
         }
-        Body::RexmitRefused { info, .. } => out.text("info", info),
-        Body::RepNodes { nodes, deleted } => {
+        MessageBody::RexmitRefused { info, .. } => out.text("info", info),
+        MessageBody::RepNodes { nodes, deleted } => {
             out.nodes("nodelist", nodes)?;
             out.nodes("delnodelist", deleted)
         }
-        Body::Resource { hold, full, stable, info } => out.resource(*hold, *full, *stable, info.as_deref()),
-        Body::AskResources { hold, info } => {
+        MessageBody::Resource { hold, full, stable, info } => out.resource(*hold, *full, *stable, info.as_deref()),
+        MessageBody::AskResources { hold, info } => {
             out.text("rsc_hold", hold.as_str())?;
             out.text("info", info)
         }
-        Body::Takeover { hold } => out.text("rsc_hold", hold.as_str()),
-        Body::IpRequest { key } => out.text("ipaddr", key),
-        Body::IpRequestReply { key, we_own, ok } => {
+        MessageBody::Takeover { hold } => out.text("rsc_hold", hold.as_str()),
+        MessageBody::IpRequest { key } => out.text("ipaddr", key),
+        MessageBody::IpRequestReply { key, we_own, ok } => {
             out.text("ipaddr", key)?;
             out.text("weown", if *we_own { "yes" } else { "no" })?;
             if *ok { out.text("ok", "OK") } else { Ok(()) }
         }
-        Body::Stonith { node, result } => {
+        MessageBody::Stonith { node, result } => {
             let node = NodeName::new(node).map_err(|error| EncodeError::BadNode("node", error))?;
             out.text("node", node.as_str())?;
             out.text("result", result)
         }
-        Body::ShutDone => out.text("st", "dead"),
-        Body::QueryClient { client, asker } => out.text("cn", client).and_then(|()| out.text("from_id", asker)),
-        Body::RespondClient { client, asker, online } => out.client(client, asker, *online),
-        Body::PingCount { count } => out.ipfail(Some(*count)),
-        Body::YouAreDead | Body::AbortGiveup => out.ipfail(None),
-        Body::AskLines { number, part } => out.part(*number, *part, None),
-        Body::Lines { number, part, parts, text } => out.part(*number, *part, Some((*parts, text))),
-        Body::ReqNodes | Body::Starting | Body::Other { .. } => Ok(()),
+        MessageBody::ShutDone => out.text("st", "dead"),
+        MessageBody::QueryClient { client, asker } => out.text("cn", client).and_then(|()| out.text("from_id", asker)),
+        MessageBody::RespondClient { client, asker, online } => out.client(client, asker, *online),
+        MessageBody::PingCount { count } => out.ipfail(Some(*count)),
+        MessageBody::YouAreDead | MessageBody::AbortGiveup => out.ipfail(None),
+        MessageBody::AskLines { number, part } => out.part(*number, *part, None),
+        MessageBody::Lines { number, part, parts, text } => out.part(*number, *part, Some((*parts, text))),
+        MessageBody::ReqNodes | MessageBody::Starting | MessageBody::Other { .. } => Ok(()),
     }
 }
 
 /// A frame being written.
-struct Writer(Frame);
+struct FrameWriter(Frame);
 
-impl Writer {
+impl FrameWriter {
     fn text(&mut self, name: Name, text: &str) -> Result<(), EncodeError> {
         if !is_clean(text) {
             return Err(EncodeError::BadValue(name));
@@ -138,7 +143,7 @@ impl Writer {
 
     /// Writes text without validation, for values that are known to be safe.
     fn put(&mut self, name: Name, text: &str) -> Result<(), EncodeError> {
-        Ok(self.0.push(name, Value::Text(text.as_bytes()))?)
+        Ok(self.0.push(name, FieldValue::Text(text.as_bytes()))?)
     }
 
     fn client(&mut self, client: &str, asker: &str, online: bool) -> Result<(), EncodeError> {
@@ -174,7 +179,7 @@ impl Writer {
             let nibble = number.checked_shr(place.saturating_mul(4)).unwrap_or(0) & 0xf;
             *digit = HEX.get(nibble as usize).copied().unwrap_or_default();
         }
-        Ok(self.0.push(name, Value::Text(digits.get(..len as usize).unwrap_or_default()))?)
+        Ok(self.0.push(name, FieldValue::Text(digits.get(..len as usize).unwrap_or_default()))?)
     }
 
     fn decimal(&mut self, name: Name, number: u64) -> Result<(), EncodeError> {
@@ -186,7 +191,7 @@ impl Writer {
                 break;
             }
         }
-        Ok(self.0.push(name, Value::Text(digits.get(first..).unwrap_or_default()))?)
+        Ok(self.0.push(name, FieldValue::Text(digits.get(first..).unwrap_or_default()))?)
     }
 
     fn node_if(&mut self, name: Name, node: Option<&NodeName>) -> Result<(), EncodeError> {
@@ -194,7 +199,7 @@ impl Writer {
     }
 
     fn uuid(&mut self, name: Name, uuid: Option<Uuid>) -> Result<(), EncodeError> {
-        uuid.map_or(Ok(()), |uuid| Ok(self.0.push(name, Value::Binary(&uuid.0))?))
+        uuid.map_or(Ok(()), |uuid| Ok(self.0.push(name, FieldValue::Binary(&uuid.0))?))
     }
 
     /// Writes node names, each followed by a space. An empty list is a single space.
@@ -212,7 +217,7 @@ impl Writer {
     /// Writes a resource report. Heartbeat's daemon includes `rtype` and `isstable`; its scripts omit both.
     fn resource(
         &mut self,
-        hold: Hold,
+        hold: LegacyGroupSet,
         full: bool,
         stable: Option<bool>,
         info: Option<&str>,
@@ -228,7 +233,7 @@ impl Writer {
     }
 
     fn beat(&mut self, beat: &Beat) -> Result<(), EncodeError> {
-        if beat.hears.len() > beat::HEARS_MAX || beat.claims.len() > beat::CLAIMS_MAX {
+        if beat.acks.len() > beat::HEARS_MAX || beat.claims.len() > beat::CLAIMS_MAX {
             return Err(EncodeError::TooMany);
         }
         self.put("sy", &beat::encode(beat))?;

@@ -7,35 +7,35 @@
 //! | whole | `2 * TEMPLATE`, the number of echoes, the echoes, the fields as netstrings |
 //! | short | `2 * TEMPLATE + 1`, the sequence number, an acknowledged sequence number for each peer |
 
-use crate::frame::{Frame, Value};
+use crate::frame::{FieldValue, Frame};
 use crate::netstring::{parse_fields, put_fields};
-use crate::reject::Reject;
+use crate::reject::DecodeError;
 use systole_core::Sequence;
 
 /// The template number of a message that no short heartbeat will refer to.
-pub(crate) const NO_WORD: u64 = 0;
+pub(crate) const NO_TEMPLATE: u64 = 0;
 /// The maximum length of a LEB128 number, in bytes.
 const NUMBER_MAX: u32 = 10;
 
 /// A full message or a short heartbeat. A template is a heartbeat without its sequence numbers; each session numbers
 /// its templates consecutively.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Content {
+pub(crate) enum SealedContent {
     /// A full message. `echoes` has the session ID of each peer that the heartbeat acknowledges, in the same order.
     Whole { word: u64, echoes: Vec<u64>, frame: Frame },
     /// A heartbeat that repeats a known template with new sequence numbers.
     Short { word: u64, sequence: Sequence, heard: Vec<Sequence> },
 }
 
-impl Content {
+impl SealedContent {
     pub(crate) fn bytes(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(32);
         match self {
-            Content::Whole { word, echoes, frame } => {
+            SealedContent::Whole { word, echoes, frame } => {
                 [word << 1, echoes.len() as u64].iter().chain(echoes).for_each(|number| put(&mut out, *number));
                 put_fields(&mut out, frame);
             }
-            Content::Short { word, sequence, heard } => {
+            SealedContent::Short { word, sequence, heard } => {
                 put(&mut out, (word << 1) | 1);
                 [sequence].into_iter().chain(heard).for_each(|number| put(&mut out, number.0));
             }
@@ -43,25 +43,25 @@ impl Content {
         out
     }
 
-    pub(super) fn read(mut bytes: &[u8]) -> Result<Content, Reject> {
+    pub(super) fn read(mut bytes: &[u8]) -> Result<SealedContent, DecodeError> {
         let (first, second) = (take(&mut bytes)?, take(&mut bytes)?);
         let word = first >> 1;
         if first & 1 == 0 {
             // An excessive count is harmless: reading fails at the end of the input.
             let echoes = (0..second).map(|_| take(&mut bytes)).collect::<Result<_, _>>()?;
-            return Ok(Content::Whole { word, echoes, frame: parse_fields(bytes)? });
+            return Ok(SealedContent::Whole { word, echoes, frame: parse_fields(bytes)? });
         }
         let heard = std::iter::from_fn(|| (!bytes.is_empty()).then(|| take(&mut bytes).map(Sequence)));
-        Ok(Content::Short { word, sequence: Sequence(second), heard: heard.collect::<Result<_, _>>()? })
+        Ok(SealedContent::Short { word, sequence: Sequence(second), heard: heard.collect::<Result<_, _>>()? })
     }
 
-    pub(super) fn into_fields(self) -> Result<Frame, Reject> {
+    pub(super) fn into_fields(self) -> Result<Frame, DecodeError> {
         match self {
-            Content::Whole { frame, .. } => Ok(frame),
-            Content::Short { sequence, .. } => {
+            SealedContent::Whole { frame, .. } => Ok(frame),
+            SealedContent::Short { sequence, .. } => {
                 let mut frame = Frame::new();
-                frame.push("t", Value::Text(b"unchanged"))?;
-                frame.push("seq", Value::Text(format!("{:x}", sequence.0).as_bytes()))?;
+                frame.push("t", FieldValue::Text(b"unchanged"))?;
+                frame.push("seq", FieldValue::Text(format!("{:x}", sequence.0).as_bytes()))?;
                 Ok(frame)
             }
         }
@@ -76,14 +76,14 @@ fn put(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
-fn take(bytes: &mut &[u8]) -> Result<u64, Reject> {
+fn take(bytes: &mut &[u8]) -> Result<u64, DecodeError> {
     let mut number = 0_u128;
     for place in 0..NUMBER_MAX {
-        let byte = bytes.split_off_first().ok_or(Reject::Malformed)?;
+        let byte = bytes.split_off_first().ok_or(DecodeError::Malformed)?;
         number |= u128::from(byte & 0x7f) << place.saturating_mul(7);
         if byte & 0x80 == 0 {
-            return number.try_into().map_err(|_| Reject::Malformed);
+            return number.try_into().map_err(|_| DecodeError::Malformed);
         }
     }
-    Err(Reject::Malformed)
+    Err(DecodeError::Malformed)
 }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::*;
-use crate::auth::Method;
+use crate::auth::DigestMethod;
 use crate::text::encode_text;
 
 const STREAMS: [&[u8]; 2] = [
@@ -10,12 +10,12 @@ const STREAMS: [&[u8]; 2] = [
     include_bytes!("../../tests/vectors/stream-serial-beta-to-alpha.bin"),
 ];
 
-fn keys() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"TheSha1Secret".to_vec())]).unwrap()
+fn keys() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"TheSha1Secret".to_vec())]).unwrap()
 }
 
 /// Feeds the bytes in chunks of `step`, and returns the re-encoded frames and the errors.
-fn read(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Vec<Reject>) {
+fn read(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Vec<DecodeError>) {
     let (mut stream, keys) = (TextStream::new(), keys());
     let (mut frames, mut damage) = (Vec::new(), Vec::new());
     for piece in bytes.chunks(step) {
@@ -56,7 +56,7 @@ fn whole_streams_give_every_frame_and_the_cut_end() {
             let (frames, damage) = read(stream, step);
             assert_eq!(frames.concat(), stream[..places.last().unwrap().1], "pieces of {step}");
             assert_eq!(frames.len(), places.len());
-            assert_eq!(damage, [Reject::Cut]);
+            assert_eq!(damage, [DecodeError::Cut]);
         }
     }
 }
@@ -106,7 +106,7 @@ fn each_run_of_garbage_is_reported_once() {
     let bytes = [b"login:\nPassword:\n", frame, b"\0", frame, b"more\nand more\n", frame, b"rest"].concat();
     let (frames, damage) = read(&bytes, 3);
     assert_eq!(frames.concat(), frame.repeat(3));
-    assert_eq!(damage, [Reject::Garbage; 3]);
+    assert_eq!(damage, [DecodeError::Garbage; 3]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn memory_is_bounded_and_frames_come_again_afterwards() {
                     damage.push(result.unwrap_err());
                 }
             }
-            assert!(damage.contains(&Reject::TooLong), "{damage:?}");
+            assert!(damage.contains(&DecodeError::TooLong), "{damage:?}");
             assert!(damage.len() < 10, "expected one error per run of corruption, not one per read: {}", damage.len());
             stream.push(&[b"\n", frame].concat());
             let found: Vec<_> = std::iter::from_fn(|| stream.next(&keys)).collect();
@@ -140,5 +140,5 @@ fn a_frame_behind_an_endless_one_is_not_given_up_with_it() {
     let endless = [b">>>\n".as_slice(), &b"a=b\n".repeat(FRAME_MAX / 4 - 10)].concat();
     let (frames, damage) = read(&[&endless, frame].concat(), 16);
     assert_eq!(frames.concat(), frame);
-    assert_eq!(damage, [Reject::TooLong]);
+    assert_eq!(damage, [DecodeError::TooLong]);
 }

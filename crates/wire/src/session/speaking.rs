@@ -1,26 +1,26 @@
 //! The sending side of encrypted frames: a short heartbeat if every peer has its template, otherwise the full message.
 
-use super::Session;
+use super::WireSession;
 use crate::frame::Frame;
 use crate::message::EncodeError;
-use crate::sealed::content::{Content, NO_WORD};
+use crate::sealed::content::{NO_TEMPLATE, SealedContent};
 use std::sync::Arc;
-use systole_core::{Body, Generation, Hears, Message, Sequence};
+use systole_core::{Generation, Message, MessageBody, PeerAck, Sequence};
 
 /// Send full heartbeats after this many unacknowledged messages: the peer may have restarted and lost the template.
 const UNCONFIRMED_MAX: u64 = 4;
 
-type Number = (Generation, Sequence);
+type SentNumber = (Generation, Sequence);
 
 /// The latest message numbers that this node has sent.
 #[derive(Debug, Default)]
-pub(super) struct Said {
-    newest: Option<Number>,
+pub(super) struct SentNumbers {
+    newest: Option<SentNumber>,
     /// The latest message sent in plaintext. It carried no session ID, so its acknowledgement needs no echo.
-    open: Option<Number>,
+    open: Option<SentNumber>,
 }
 
-impl Said {
+impl SentNumbers {
     pub(super) fn note(&mut self, message: &Message, sealed: bool) {
         self.newest = self.newest.max(message.generation.zip(message.sequence));
         if !sealed {
@@ -29,7 +29,7 @@ impl Said {
     }
 
     /// Whether this acknowledges one of our encrypted messages, and so is valid only with an echo.
-    pub(super) fn needs_echo(&self, hears: &Hears) -> bool {
+    pub(super) fn needs_echo(&self, hears: &PeerAck) -> bool {
         let named = Some((hears.generation, hears.sequence));
         self.newest.is_some_and(|(generation, _)| generation == hears.generation)
             && self.open < named
@@ -39,23 +39,23 @@ impl Said {
 
 /// The template of the current heartbeats, which short heartbeats refer to.
 #[derive(Debug)]
-pub(super) struct Word {
+pub(super) struct BeatTemplate {
     /// The first heartbeat with this content.
-    first: Number,
+    first: SentNumber,
     /// The heartbeat with all sequence numbers set to zero.
     beat: Message,
     echoes: Vec<u64>,
 }
 
 /// The acknowledgements in a heartbeat. `None` for any other message.
-pub(super) fn hears(message: &Message) -> Option<&[Hears]> {
-    let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
-    Some(&beat.hears)
+pub(super) fn hears(message: &Message) -> Option<&[PeerAck]> {
+    let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
+    Some(&beat.acks)
 }
 
-pub(super) fn hears_mut(message: &mut Message) -> &mut [Hears] {
-    let Body::Status { beat: Some(beat), .. } = &mut message.body else { return &mut [] };
-    &mut Arc::make_mut(beat).hears
+pub(super) fn hears_mut(message: &mut Message) -> &mut [PeerAck] {
+    let MessageBody::Status { beat: Some(beat), .. } = &mut message.body else { return &mut [] };
+    &mut Arc::make_mut(beat).acks
 }
 
 /// Copies a heartbeat with new sequence numbers.
@@ -65,7 +65,7 @@ pub(super) fn numbered(beat: &Message, sequence: Sequence, heard: impl Iterator<
     beat
 }
 
-impl Session {
+impl WireSession {
     /// Chooses between a full message and a short heartbeat. `bare` means that there is no informational field to
     /// attach.
     pub(super) fn content(
@@ -73,33 +73,33 @@ impl Session {
         message: &Message,
         bare: bool,
         frame: impl FnOnce() -> Result<Frame, EncodeError>,
-    ) -> Result<Content, EncodeError> {
+    ) -> Result<SealedContent, EncodeError> {
         let named = hears(message);
-        let echo = |hears: &Hears| self.peers.iter().find_map(|peer| peer.life_of(hears)).unwrap_or_default();
+        let echo = |hears: &PeerAck| self.peers.iter().find_map(|peer| peer.session_of(hears)).unwrap_or_default();
         let echoes: Vec<u64> = named.unwrap_or_default().iter().map(echo).collect();
-        let newest = message.generation.zip(message.sequence).filter(|number| Some(*number) == self.said.newest);
+        let newest = message.generation.zip(message.sequence).filter(|number| Some(*number) == self.sent.newest);
         let (Some(named), Some(number @ (_, sequence))) = (named, newest) else {
-            return Ok(Content::Whole { word: NO_WORD, echoes, frame: frame()? });
+            return Ok(SealedContent::Whole { word: NO_TEMPLATE, echoes, frame: frame()? });
         };
         let beat = numbered(message, Sequence(0), std::iter::repeat(Sequence(0)));
-        match &self.word {
-            Some(word) if word.beat != beat || word.echoes != echoes => self.begin_word(number, beat, &echoes),
+        match &self.template {
+            Some(word) if word.beat != beat || word.echoes != echoes => self.begin_template(number, beat, &echoes),
             Some(word) if bare && self.all_have(word, number) => {
                 let heard = named.iter().map(|hears| hears.sequence).collect();
-                return Ok(Content::Short { word: self.words, sequence, heard });
+                return Ok(SealedContent::Short { word: self.template_number, sequence, heard });
             }
             Some(_) => {}
-            None => self.begin_word(number, beat, &echoes),
+            None => self.begin_template(number, beat, &echoes),
         }
-        Ok(Content::Whole { word: self.words, echoes, frame: frame()? })
+        Ok(SealedContent::Whole { word: self.template_number, echoes, frame: frame()? })
     }
 
-    fn begin_word(&mut self, first: Number, beat: Message, echoes: &[u64]) {
-        self.words = self.words.saturating_add(1);
-        self.word = Some(Word { first, beat, echoes: echoes.to_vec() });
+    fn begin_template(&mut self, first: SentNumber, beat: Message, echoes: &[u64]) {
+        self.template_number = self.template_number.saturating_add(1);
+        self.template = Some(BeatTemplate { first, beat, echoes: echoes.to_vec() });
     }
 
-    fn all_have(&self, word: &Word, (generation, sequence): Number) -> bool {
+    fn all_have(&self, word: &BeatTemplate, (generation, sequence): SentNumber) -> bool {
         let lately = (generation, Sequence(sequence.0.saturating_sub(UNCONFIRMED_MAX)));
         self.peers.iter().all(|peer| peer.confirmed >= Some(word.first.max(lately)))
     }

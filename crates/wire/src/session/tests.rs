@@ -7,24 +7,24 @@ use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::sync::Arc;
-use systole_core::{Beat, Body, Generation, Hears, NodeState, Sequence};
+use systole_core::{Beat, Generation, MessageBody, NodeState, PeerAck, Sequence};
 
-fn keys(active: u8) -> Keys {
-    let both = [(1, Method::Sealed, b"ours".to_vec()), (2, Method::Sha1, b"open".to_vec())];
-    Keys::new(active, both).unwrap().accept(2).unwrap()
+fn keys(active: u8) -> KeyRing {
+    let both = [(1, DigestMethod::Sealed, b"ours".to_vec()), (2, DigestMethod::Sha1, b"open".to_vec())];
+    KeyRing::new(active, both).unwrap().accept(2).unwrap()
 }
 
 /// A session with a minimal core that acknowledges the latest heartbeat.
-struct Node {
-    session: Session,
+struct SessionNode {
+    session: WireSession,
     last: Message,
-    heard: Option<Hears>,
+    heard: Option<PeerAck>,
     /// A stand-in for the content of a heartbeat.
     says: u32,
 }
 
-impl Node {
-    fn start(name: &str, generation: u64, life: u64) -> Node {
+impl SessionNode {
+    fn start(name: &str, generation: u64, life: u64) -> SessionNode {
         let [me, nodes @ ..] = [name, "alpha", "beta"].map(|name| NodeName::new(name).unwrap());
         let (generation, sequence) = (Some(Generation(generation)), Some(Sequence(1 << 29)));
         let last = Message {
@@ -34,23 +34,23 @@ impl Node {
             to_uuid: None,
             generation,
             sequence,
-            body: Body::ReqNodes,
+            body: MessageBody::ReqNodes,
         };
-        Node { session: Session::new(keys(1), &me, &nodes, life), last, heard: None, says: 0 }
+        SessionNode { session: WireSession::new(keys(1), &me, &nodes, life), last, heard: None, says: 0 }
     }
 
-    fn write(&mut self, message: &Message) -> Written {
-        self.session.write(message, &Stamp { sent_at_s: 1, load: String::new(), ttl: 3 }, None, true).unwrap()
+    fn write(&mut self, message: &Message) -> EncodedMessage {
+        self.session.write(message, &MessageStamp { sent_at_s: 1, load: String::new(), ttl: 3 }, None, true).unwrap()
     }
 
-    fn beat(&mut self) -> Written {
+    fn beat(&mut self) -> EncodedMessage {
         let beat = Beat {
             version: 1,
             configuration: self.says,
-            hears: self.heard.iter().cloned().collect(),
+            acks: self.heard.iter().cloned().collect(),
             ..Beat::default()
         };
-        let body = Body::Status {
+        let body = MessageBody::Status {
             state: NodeState::Active,
             deadtime_ms: None,
             flow_control: true,
@@ -61,23 +61,23 @@ impl Node {
         self.write(&self.last.clone())
     }
 
-    fn aside(&mut self) -> Written {
-        self.write(&Message { sequence: None, body: Body::AskLines { number: 1, part: 0 }, ..self.last.clone() })
+    fn unsequenced(&mut self) -> EncodedMessage {
+        self.write(&Message { sequence: None, body: MessageBody::AskLines { number: 1, part: 0 }, ..self.last.clone() })
     }
 
-    fn hear(&mut self, written: &Written) -> Option<Message> {
+    fn hear(&mut self, written: &EncodedMessage) -> Option<Message> {
         let message = self.session.read_datagram(&written.datagram).unwrap()?.message;
         if let Some((generation, sequence)) = message.generation.zip(message.sequence)
             && self.heard.as_ref().is_none_or(|heard| (heard.generation, heard.sequence) < (generation, sequence))
         {
-            self.heard = Some(Hears { node: message.from.clone(), generation, sequence });
+            self.heard = Some(PeerAck { node: message.from.clone(), generation, sequence });
         }
         Some(message)
     }
 }
 
 /// Exchanges heartbeats and checks that each arrives unchanged. Returns the first node's frames.
-fn talk(one: &mut Node, other: &mut Node, rounds: usize) -> Vec<Written> {
+fn talk(one: &mut SessionNode, other: &mut SessionNode, rounds: usize) -> Vec<EncodedMessage> {
     let round = |_| {
         let written = one.beat();
         assert_eq!(other.hear(&written).as_ref(), Some(&one.last));
@@ -87,8 +87,8 @@ fn talk(one: &mut Node, other: &mut Node, rounds: usize) -> Vec<Written> {
     (0..rounds).map(round).collect()
 }
 
-fn pair() -> (Node, Node) {
-    let (mut alpha, mut beta) = (Node::start("alpha", 1, 0xa1), Node::start("beta", 1, 0xb1));
+fn pair() -> (SessionNode, SessionNode) {
+    let (mut alpha, mut beta) = (SessionNode::start("alpha", 1, 0xa1), SessionNode::start("beta", 1, 0xb1));
     talk(&mut alpha, &mut beta, 3);
     (alpha, beta)
 }
@@ -98,13 +98,13 @@ fn confirms(beat: Option<Message>) -> Option<Sequence> {
 }
 
 #[test]
-fn a_beat_that_repeats_a_confirmed_word_is_short_on_both_kinds_of_link() {
+fn unchanged_heartbeat_is_short_on_network_and_serial_links() {
     let (mut alpha, mut beta) = pair();
-    let Written { datagram, line, steady } = alpha.beat();
+    let EncodedMessage { datagram, line, steady } = alpha.beat();
     assert_eq!((datagram.len(), line.len(), steady), (45, 70, true));
     let mut stream = TextStream::new();
     stream.push(&line);
-    let heard = Heard { message: alpha.last, remarks: None, steady: true };
+    let heard = ReceivedMessage { message: alpha.last, remarks: None, steady: true };
     assert_eq!(beta.session.read_line(&mut stream), Some(Ok(Some(heard))));
 }
 
@@ -120,25 +120,25 @@ fn a_change_is_said_whole_until_it_is_confirmed() {
 }
 
 #[test]
-fn a_restarted_peer_gets_the_word_at_once_and_one_that_is_not_heard_soon() {
+fn restarted_or_silent_peer_gets_full_heartbeats() {
     let (mut alpha, _) = pair();
-    let mut beta = Node::start("beta", 2, 0xb2);
+    let mut beta = SessionNode::start("beta", 2, 0xb2);
     let unheard: Vec<bool> = (0..6).map(|_| beta.hear(&alpha.beat()).is_some()).collect();
     assert_eq!(unheard, [false, false, false, false, true, true]);
     let (mut alpha, _) = pair();
     // Bypass `hear`, like a core that has not yet accepted the new incarnation.
-    alpha.session.read_datagram(&Node::start("beta", 2, 0xb2).beat().datagram).unwrap();
+    alpha.session.read_datagram(&SessionNode::start("beta", 2, 0xb2).beat().datagram).unwrap();
     assert!(!alpha.beat().steady);
 }
 
 #[test]
-fn a_recording_confirms_nothing_to_a_life_that_repeats_its_numbers() {
+fn replay_acknowledges_nothing_after_sequence_numbers_repeat() {
     let (mut alpha, mut beta) = pair();
     alpha.says = 7;
-    let recording = [alpha.beat(), alpha.aside()];
+    let recording = [alpha.beat(), alpha.unsequenced()];
     let named = confirms(beta.hear(&recording[0]));
     // Restart beta with the same generation and sequence numbers, as after a rollback of its disk and clock.
-    let mut again = Node::start("beta", 1, 0xb2);
+    let mut again = SessionNode::start("beta", 1, 0xb2);
     (0..10).for_each(|_| drop(again.beat()));
     assert!(named > Some(Sequence(1 << 29)) && named < again.last.sequence);
     assert_eq!(confirms(again.hear(&recording[0])), Some(Sequence(0)));
@@ -149,9 +149,9 @@ fn a_recording_confirms_nothing_to_a_life_that_repeats_its_numbers() {
 }
 
 #[test]
-fn recordings_of_many_lives_disturb_no_living_pair() {
-    let recordings: Vec<Written> = (1..20).map(|life| Node::start("alpha", life, life).beat()).collect();
-    let (mut alpha, mut beta) = (Node::start("alpha", 20, 0xa1), Node::start("beta", 1, 0xb1));
+fn replays_of_old_sessions_do_not_disturb_a_pair() {
+    let recordings: Vec<EncodedMessage> = (1..20).map(|life| SessionNode::start("alpha", life, life).beat()).collect();
+    let (mut alpha, mut beta) = (SessionNode::start("alpha", 20, 0xa1), SessionNode::start("beta", 1, 0xb1));
     for _ in 0..5 {
         assert!(beta.hear(&alpha.beat()).is_some());
         recordings.iter().for_each(|recorded| drop(beta.hear(recorded)));
@@ -162,7 +162,7 @@ fn recordings_of_many_lives_disturb_no_living_pair() {
 #[test]
 fn an_unnumbered_message_counts_once() {
     let (mut alpha, mut beta) = pair();
-    let aside = alpha.aside();
+    let aside = alpha.unsequenced();
     assert_eq!([(); 2].map(|()| beta.hear(&aside).is_some()), [true, false]);
 }
 
@@ -172,21 +172,21 @@ fn a_frame_cannot_be_turned_around_or_bear_another_name() {
     let own = alpha.beat();
     assert_eq!(alpha.hear(&own), None);
     let posing = alpha.write(&beta.last);
-    assert_eq!(beta.session.read_datagram(&posing.datagram), Err(Reject::BadValue("src")));
+    assert_eq!(beta.session.read_datagram(&posing.datagram), Err(DecodeError::BadValue("src")));
 }
 
 #[test]
-fn last_words_are_fresh_and_use_no_number_twice() {
+fn final_messages_are_fresh_and_reuse_no_nonce() {
     let (alpha, mut beta) = pair();
     let said = [7, 8].map(|process| {
-        let mut hands = Node::start("alpha", 1, alpha.session.life());
+        let mut hands = SessionNode::start("alpha", 1, alpha.session.id());
         (hands.session, hands.last, hands.heard) =
-            (hands.session.posthumous(process), alpha.last.clone(), alpha.heard.clone());
+            (hands.session.for_final_messages(process), alpha.last.clone(), alpha.heard.clone());
         let written = hands.beat();
         assert_eq!(beta.hear(&written).as_ref(), Some(&hands.last));
-        sealed::open(&mut Ciphers::default(), &written.datagram, &keys(1)).unwrap().get().0.number
+        sealed::open(&mut CipherCache::default(), &written.datagram, &keys(1)).unwrap().get().0.number
     });
-    assert!(said[0] > POSTHUMOUS && said[1] > said[0] + 100, "{said:?}");
+    assert!(said[0] > FINAL_FRAMES_START && said[1] > said[0] + 100, "{said:?}");
 }
 
 #[test]
@@ -196,7 +196,7 @@ fn each_node_changes_between_open_and_sealed_by_itself_and_no_frame_is_lost() {
         alpha.session.use_keys(keys(one));
         beta.session.use_keys(keys(other));
         assert_eq!(talk(&mut alpha, &mut beta, 4)[3].steady, (one, other) == (1, 1));
-        assert!(beta.hear(&alpha.aside()).is_some() && alpha.hear(&beta.aside()).is_some());
+        assert!(beta.hear(&alpha.unsequenced()).is_some() && alpha.hear(&beta.unsequenced()).is_some());
     }
 }
 
@@ -204,9 +204,9 @@ fn each_node_changes_between_open_and_sealed_by_itself_and_no_frame_is_lost() {
 fn a_key_that_was_replaced_under_its_number_neither_opens_nor_seals() {
     let (mut alpha, mut beta) = pair();
     talk(&mut alpha, &mut beta, 4);
-    beta.session.use_keys(Keys::new(1, [(1, Method::Sealed, b"another".to_vec())]).unwrap());
-    assert_eq!(beta.session.read_datagram(&alpha.beat().datagram), Err(Reject::WrongDigest(1)));
-    assert_eq!(alpha.session.read_datagram(&beta.beat().datagram), Err(Reject::WrongDigest(1)));
+    beta.session.use_keys(KeyRing::new(1, [(1, DigestMethod::Sealed, b"another".to_vec())]).unwrap());
+    assert_eq!(beta.session.read_datagram(&alpha.beat().datagram), Err(DecodeError::WrongDigest(1)));
+    assert_eq!(alpha.session.read_datagram(&beta.beat().datagram), Err(DecodeError::WrongDigest(1)));
 }
 
 proptest! {
@@ -216,8 +216,8 @@ proptest! {
     /// late.
     #[test]
     fn under_loss_and_delay_every_newest_beat_that_arrives_is_read(turns: Vec<(bool, u8, bool, prop::sample::Index)>) {
-        let mut nodes: [Node; 2] = pair().into();
-        let mut said: [Vec<(Written, Message)>; 2] = Default::default();
+        let mut nodes: [SessionNode; 2] = pair().into();
+        let mut said: [Vec<(EncodedMessage, Message)>; 2] = Default::default();
         for (first, news, arrives, late) in turns {
             let (from, to) = (usize::from(first), usize::from(!first));
             nodes[from].says += u32::from(news < 32);

@@ -5,8 +5,8 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value as Json;
 use std::path::PathBuf;
 use systole_wire::{
-    Form, Frame, Keys, Method, Reject, Value, decode_datagram, decode_net, decode_text, encode_net, encode_net_bare,
-    encode_text, message,
+    DecodeError, DigestMethod, FieldValue, Frame, FrameFormat, KeyRing, decode_datagram, decode_net, decode_text,
+    encode_net, encode_net_bare, encode_text, message,
 };
 
 fn vectors() -> PathBuf {
@@ -23,25 +23,25 @@ fn bytes_of(entry: &Json) -> Vec<u8> {
     std::fs::read(vectors().join(entry["file"].as_str().unwrap())).unwrap()
 }
 
-fn keys_of(entry: &Json) -> Keys {
+fn keys_of(entry: &Json) -> KeyRing {
     let method = match entry["auth_method"].as_str().unwrap() {
-        "crc" => Method::Crc,
-        "md5" => Method::Md5,
-        "sha1" => Method::Sha1,
+        "crc" => DigestMethod::Crc,
+        "md5" => DigestMethod::Md5,
+        "sha1" => DigestMethod::Sha1,
         other => panic!("unknown method {other}"),
     };
     let number = u8::try_from(entry["auth_index"].as_u64().unwrap()).unwrap();
-    Keys::new(number, [(number, method, entry["key"].as_str().unwrap().as_bytes().to_vec())]).unwrap()
+    KeyRing::new(number, [(number, method, entry["key"].as_str().unwrap().as_bytes().to_vec())]).unwrap()
 }
 
-fn accepted() -> impl Iterator<Item = (Json, Vec<u8>, Keys)> {
+fn accepted() -> impl Iterator<Item = (Json, Vec<u8>, KeyRing)> {
     index().into_iter().filter(|e| e["expect"] == "accept").map(|e| (e.clone(), bytes_of(&e), keys_of(&e)))
 }
 
 fn as_json(frame: &Frame) -> Json {
-    let value = |value: Value<'_>| match value {
-        Value::Text(text) => Json::from(String::from_utf8(text.to_vec()).unwrap()),
-        Value::Binary(bytes) => serde_json::json!({ "b64": STANDARD.encode(bytes) }),
+    let value = |value: FieldValue<'_>| match value {
+        FieldValue::Text(text) => Json::from(String::from_utf8(text.to_vec()).unwrap()),
+        FieldValue::Binary(bytes) => serde_json::json!({ "b64": STANDARD.encode(bytes) }),
     };
     frame.fields().map(|f| serde_json::json!([f.name, value(f.value)])).collect()
 }
@@ -52,7 +52,7 @@ fn every_accepted_frame_decodes_with_the_fields_of_the_index() {
     for (entry, bytes, keys) in accepted() {
         let frame = decode_datagram(&bytes, &keys).unwrap_or_else(|e| panic!("{}: {e}", entry["file"]));
         assert_eq!(as_json(frame.get()), entry["fields"], "{}", entry["file"]);
-        let form = if entry["form"] == "net" { Form::Net } else { Form::Text };
+        let form = if entry["form"] == "net" { FrameFormat::Net } else { FrameFormat::Text };
         assert_eq!(frame.proof().form, form, "{}", entry["file"]);
         assert_eq!(frame.proof().method.as_str(), entry["auth_method"], "{}", entry["file"]);
         count += 1;
@@ -66,7 +66,7 @@ fn every_accepted_frame_is_written_again_byte_for_byte() {
         let frame = decode_datagram(&bytes, &keys).unwrap();
         let inner = frame.get().get("auth").is_some();
         let again = match (frame.proof().form, inner) {
-            (Form::Text, _) => encode_text(frame.get(), &keys),
+            (FrameFormat::Text, _) => encode_text(frame.get(), &keys),
             (_, true) => encode_net(frame.get(), &keys),
             (_, false) => encode_net_bare(frame.get(), &keys),
         };
@@ -110,7 +110,7 @@ fn every_message_is_understood_and_written_as_heartbeat_wrote_it() {
         let frame = decode_datagram(&bytes, &keys).unwrap();
         let read = message::decode(frame.clone()).unwrap_or_else(|e| panic!("{}: {e}", entry["file"]));
         let (message, stamp) = read.get();
-        let Some(Value::Text(kind)) = frame.get().get("t") else { panic!("no type") };
+        let Some(FieldValue::Text(kind)) = frame.get().get("t") else { panic!("no type") };
         if let Some(kind) = SPOKEN.iter().find(|known| known.as_bytes() == kind) {
             let again = message::encode(message, stamp).unwrap();
             assert!(again.fields().eq(frame.get().payload()), "{}", entry["file"]);
@@ -122,7 +122,7 @@ fn every_message_is_understood_and_written_as_heartbeat_wrote_it() {
 
 #[test]
 fn every_edited_copy_is_refused_for_the_right_reason() {
-    let reasons: Vec<(String, Reject)> = index()
+    let reasons: Vec<(String, DecodeError)> = index()
         .iter()
         .filter(|e| e["expect"] == "reject")
         .map(|e| {
@@ -130,11 +130,11 @@ fn every_edited_copy_is_refused_for_the_right_reason() {
         })
         .collect();
     let expected = [
-        ("158", Reject::UnknownKey(9)),
-        ("159", Reject::NoSignature),
-        ("160", Reject::Cut),
-        ("163", Reject::Empty),
-        ("165", Reject::NoSignature),
+        ("158", DecodeError::UnknownKey(9)),
+        ("159", DecodeError::NoSignature),
+        ("160", DecodeError::Cut),
+        ("163", DecodeError::Empty),
+        ("165", DecodeError::NoSignature),
     ];
     assert_eq!(reasons, expected.map(|(file, reject)| (file.to_owned(), reject)));
 }
@@ -142,19 +142,19 @@ fn every_edited_copy_is_refused_for_the_right_reason() {
 #[test]
 fn a_frame_under_another_key_is_refused() {
     for (entry, bytes, _) in accepted().filter(|(e, ..)| e["auth_method"] != "crc") {
-        let wrong = Keys::new(1, [(1, Method::Sha1, b"another".to_vec())]).unwrap();
-        assert_eq!(decode_datagram(&bytes, &wrong).unwrap_err(), Reject::WrongDigest(1), "{}", entry["file"]);
+        let wrong = KeyRing::new(1, [(1, DigestMethod::Sha1, b"another".to_vec())]).unwrap();
+        assert_eq!(decode_datagram(&bytes, &wrong).unwrap_err(), DecodeError::WrongDigest(1), "{}", entry["file"]);
     }
 }
 
 #[test]
 fn without_keys_crc_frames_are_checked_and_others_say_what_is_missing() {
     for (entry, bytes, _) in accepted() {
-        let result = decode_datagram(&bytes, &Keys::crc_only());
+        let result = decode_datagram(&bytes, &KeyRing::crc_only());
         if entry["auth_method"] == "crc" {
             assert!(result.is_ok(), "{}", entry["file"]);
         } else {
-            assert_eq!(result.unwrap_err(), Reject::NoKey(1), "{}", entry["file"]);
+            assert_eq!(result.unwrap_err(), DecodeError::NoKey(1), "{}", entry["file"]);
         }
     }
 }

@@ -4,25 +4,25 @@ use crate::arbitrary::{frames, messages, stamps};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use systole_wire::{
-    Frame, Keys, Method, TextStream, decode_datagram, decode_net, decode_text, encode_both, encode_net,
+    DigestMethod, Frame, KeyRing, TextStream, decode_datagram, decode_net, decode_text, encode_both, encode_net,
     encode_net_bare, encode_text, message,
 };
 
-fn keyed() -> Keys {
-    let both = [(1, Method::Md5, b"TheMd5Secret".to_vec()), (2, Method::Sha1, b"TheSha1Secret".to_vec())];
-    Keys::new(2, both).unwrap()
+fn keyed() -> KeyRing {
+    let both = [(1, DigestMethod::Md5, b"TheMd5Secret".to_vec()), (2, DigestMethod::Sha1, b"TheSha1Secret".to_vec())];
+    KeyRing::new(2, both).unwrap()
 }
 
-fn of(method: Method) -> Keys {
-    Keys::new(1, [(1, method, b"key".to_vec())]).unwrap()
+fn of(method: DigestMethod) -> KeyRing {
+    KeyRing::new(1, [(1, method, b"key".to_vec())]).unwrap()
 }
 
-fn any_keys() -> impl Strategy<Value = Keys> {
-    prop_oneof![Just(Method::Crc), Just(Method::Md5), Just(Method::Sha1)].prop_map(of)
+fn any_keys() -> impl Strategy<Value = KeyRing> {
+    prop_oneof![Just(DigestMethod::Crc), Just(DigestMethod::Md5), Just(DigestMethod::Sha1)].prop_map(of)
 }
 
 /// Returns all valid frames in a byte stream.
-fn stream(bytes: &[u8], keys: &Keys) -> Vec<Frame> {
+fn stream(bytes: &[u8], keys: &KeyRing) -> Vec<Frame> {
     let mut stream = TextStream::new();
     stream.push(bytes);
     let found = std::iter::from_fn(|| stream.next(keys)).filter_map(|r| r.ok().map(|f| f.into_inner())).collect();
@@ -54,8 +54,8 @@ proptest! {
         prop_assert!(decode_datagram(&bytes, &keys).is_err());
         prop_assert!(stream(&bytes, &keys).is_empty());
         // Under crc random bytes may verify; they must not panic either.
-        let _ = decode_datagram(&bytes, &Keys::crc_only());
-        let _ = stream(&bytes, &Keys::crc_only());
+        let _ = decode_datagram(&bytes, &KeyRing::crc_only());
+        let _ = stream(&bytes, &KeyRing::crc_only());
     }
 
     #[test]
@@ -97,9 +97,9 @@ proptest! {
     ) {
         let mut frame = Frame::new();
         for (name, value) in values {
-            frame.push(name, systole_wire::Value::Text(value.as_bytes())).unwrap();
+            frame.push(name, systole_wire::FieldValue::Text(value.as_bytes())).unwrap();
         }
-        let keys = of(Method::Md5);
+        let keys = of(DigestMethod::Md5);
         if let Err(reject) = message::decode(decode_net(&encode_net(&frame, &keys), &keys).unwrap()) {
             prop_assert!(!reject.is_unauthenticated());
             prop_assert!(reject.to_string().chars().all(|c| !c.is_control()));
@@ -113,7 +113,7 @@ proptest! {
     #[test]
     fn every_changed_byte_of_a_frame_is_noticed(message in messages(), stamp in stamps(), flip in 1u8..=255) {
         let frame = message::encode(&message, &stamp).unwrap();
-        for method in [Method::Md5, Method::Sha1] {
+        for method in [DigestMethod::Md5, DigestMethod::Sha1] {
             let keys = of(method);
             for good in [encode_net(&frame, &keys), encode_net_bare(&frame, &keys), encode_text(&frame, &keys)] {
                 prop_assert!(decode_datagram(&good, &keys).is_ok());

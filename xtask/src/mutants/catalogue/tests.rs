@@ -1,7 +1,7 @@
 //! Tests for valid and invalid catalogue entries.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{Judge, Mutant, read};
+use super::{Mutant, MutantCheck, read};
 
 const ENTRY: &str = "mutant: early\nbreaks: it is early\nfile: a.rs\nat: if «a >= b» {\nnew: a > b\n";
 
@@ -16,7 +16,7 @@ fn an_entry_says_where_it_goes() {
 }
 
 #[test]
-fn what_is_gone_or_doubled_is_no_place() {
+fn location_must_match_exactly_once() {
     assert!(entry().place("if a > b {").unwrap_err().to_string().contains("not found"));
     assert!(entry().place("if a >= b {} if a >= b {}").unwrap_err().to_string().contains("more than once"));
     let unmarked = Mutant { at: "if a >= b {".into(), ..entry() };
@@ -27,13 +27,16 @@ fn what_is_gone_or_doubled_is_no_place() {
 fn a_judge_is_read_and_may_be_left_out() {
     let judged = format!("# a remark\n{ENTRY}judge: tests old\n\n{}", ENTRY.replace("early", "late"));
     let mutants = read(&judged).unwrap();
-    assert_eq!((mutants.len(), &mutants[0].judge, &mutants[1].judge), (2, &Some(Judge::Tests("old".into())), &None));
-    assert_eq!(Judge::read("seed 7"), Some(Judge::Seeds(7..8)));
+    assert_eq!(
+        (mutants.len(), &mutants[0].judge, &mutants[1].judge),
+        (2, &Some(MutantCheck::Tests("old".into())), &None)
+    );
+    assert_eq!(MutantCheck::read("seed 7"), Some(MutantCheck::Seeds(7..8)));
     assert_eq!(read(&format!("{ENTRY}judge: nobody\n")).unwrap_err().0, 6);
 }
 
 #[test]
-fn what_is_missing_or_twice_is_told_with_its_line() {
+fn syntax_errors_have_line_numbers() {
     assert_eq!(read(&ENTRY.replace("new: a > b\n", "")).unwrap_err().0, 1);
     assert_eq!(read(&format!("{ENTRY}new: c\n")).unwrap_err().0, 6);
     assert_eq!(read(&format!("{ENTRY}\n{ENTRY}")).unwrap_err().0, 7);

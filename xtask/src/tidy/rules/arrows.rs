@@ -4,9 +4,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
+use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "one-way dependencies keep each crate small and testable";
 
@@ -39,26 +39,26 @@ const ALLOWED: [(&str, &[&str]); 12] = [
 ];
 
 /// Crates that systole may use only under the given path.
-const FENCED: [(&str, &str); 3] = [
+const RESTRICTED: [(&str, &str); 3] = [
     ("systole_lab", "crates/systole/src/ctl/demo"),
     ("systole_sim", "crates/systole/src/ctl/rehearse"),
     ("systole_manual", "crates/systole/tests"),
 ];
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in &tree.files {
         if let Some(directory) = file.path.strip_suffix("/Cargo.toml") {
             manifest(directory, file, &mut findings);
         }
     }
-    for (name, home) in FENCED {
-        let outside = |file: &&File| file.path.starts_with("crates/systole/src/") && !file.path.starts_with(home);
+    for (name, home) in RESTRICTED {
+        let outside = |file: &&TextFile| file.path.starts_with("crates/systole/src/") && !file.path.starts_with(home);
         for file in tree.files.iter().filter(outside) {
             let Some(source) = &file.rust else { continue };
             for (line, _) in source.shipped().filter(|(_, code)| has_word(code, name)) {
-                findings.push(Finding {
+                findings.push(TidyViolation {
                     path: file.path.clone(),
                     line,
                     what: format!("uses {name}"),
@@ -71,9 +71,9 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn manifest(directory: &str, file: &File, findings: &mut Vec<Finding>) {
+fn manifest(directory: &str, file: &TextFile, findings: &mut Vec<TidyViolation>) {
     let mut add = |line: usize, what: String, fix: String| {
-        findings.push(Finding { path: file.path.clone(), line, what, why: WHY, fix });
+        findings.push(TidyViolation { path: file.path.clone(), line, what, why: WHY, fix });
     };
     let Some((_, allowed)) = ALLOWED.iter().find(|(crate_directory, _)| *crate_directory == directory) else {
         add(
@@ -97,7 +97,7 @@ fn manifest(directory: &str, file: &File, findings: &mut Vec<Finding>) {
         }
     }
     if !file.text.contains("[lints]\nworkspace = true") {
-        findings.push(Finding {
+        findings.push(TidyViolation {
             path: file.path.clone(),
             line: 1,
             what: "the crate does not inherit the workspace lints".to_owned(),

@@ -3,22 +3,22 @@
 #[cfg(test)]
 mod tests;
 
-use super::walls::WINGS;
-use crate::tidy::finding::Finding;
-use crate::tidy::source::Source;
-use crate::tidy::tree::Tree;
+use super::walls::SUBSYSTEMS;
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::source::RustSource;
+use crate::tidy::tree::SourceTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The core has a stricter limit: each file is a component, and only a rule and its types may form a cycle.
 const CORE: &str = "crates/core";
 
 /// Source files by module path.
-type Modules<'a> = BTreeMap<String, &'a Source>;
+type Modules<'a> = BTreeMap<String, &'a RustSource>;
 /// The components that each component imports.
-type Arrows = BTreeMap<String, BTreeSet<String>>;
+type ImportGraph = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
     for (file, source) in tree.rust().filter(|(_, source)| source.shipped().next().is_some()) {
         let Some((name, path)) = file.path.split_once("/src/") else { continue };
@@ -28,8 +28,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     crates.iter().flat_map(|(name, modules)| of_crate(name, modules)).collect()
 }
 
-fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<Finding> {
-    let mut arrows = Arrows::new();
+fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
+    let mut arrows = ImportGraph::new();
     for module in modules.keys() {
         arrows
             .entry(component(name, module))
@@ -49,7 +49,7 @@ fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<Finding> {
         let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(component));
         let circle: Vec<&str> = reaches.iter().copied().filter(back).collect();
         if circle.len() > most && circle.first() == Some(component) {
-            findings.push(Finding {
+            findings.push(TidyViolation {
                 path: format!("{name}/src/{}.rs", component.replace("::", "/")),
                 line: 1,
                 what: format!("{} modules form an import cycle: {}", circle.len(), circle.join(", ")),
@@ -63,13 +63,13 @@ fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<Finding> {
 
 /// Returns a module's component. Within the program's subsystems, each submodule is a component.
 fn component(name: &str, module: &str) -> String {
-    let in_wing = module.split("::").next().is_some_and(|first| WINGS.contains(&first));
+    let in_wing = module.split("::").next().is_some_and(|first| SUBSYSTEMS.contains(&first));
     let depth = if name == CORE { usize::MAX } else { 1 + usize::from(in_wing) };
     module.split("::").take(depth).collect::<Vec<_>>().join("::")
 }
 
 /// Returns the components that one imports, directly or indirectly.
-fn reached_from<'a>(component: &'a str, arrows: &'a Arrows) -> BTreeSet<&'a str> {
+fn reached_from<'a>(component: &'a str, arrows: &'a ImportGraph) -> BTreeSet<&'a str> {
     let (mut reached, mut next) = (BTreeSet::new(), vec![component]);
     while let Some(component) = next.pop() {
         next.extend(

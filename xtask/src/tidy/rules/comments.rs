@@ -3,22 +3,22 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
-use crate::tidy::source::{Source, has_word};
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::source::{RustSource, has_word};
+use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "a reader of the code cannot look it up";
 /// The names of documents that are not in the repository.
 const PAPERS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in &tree.files {
         for (index, line) in file.text.lines().enumerate() {
             let Some(comment) = comment(file, index, line) else { continue };
             let mut add = |what: String, fix: &str| {
-                findings.push(Finding {
+                findings.push(TidyViolation {
                     path: file.path.clone(),
                     line: index + 1,
                     what,
@@ -44,7 +44,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
 }
 
 /// Returns a line's comment. In files other than Rust and Markdown, that is a line starting with `#`.
-fn comment<'a>(file: &File, index: usize, line: &'a str) -> Option<&'a str> {
+fn comment<'a>(file: &TextFile, index: usize, line: &'a str) -> Option<&'a str> {
     match &file.rust {
         Some(source) => of_rust(source, index, line),
         None if file.path.ends_with(".md") || !line.trim_start().starts_with('#') => None,
@@ -53,7 +53,7 @@ fn comment<'a>(file: &File, index: usize, line: &'a str) -> Option<&'a str> {
 }
 
 /// Returns the text from the first `//` that no code follows.
-fn of_rust<'a>(source: &Source, index: usize, line: &'a str) -> Option<&'a str> {
+fn of_rust<'a>(source: &RustSource, index: usize, line: &'a str) -> Option<&'a str> {
     let code = source.code.get(index)?;
     let ends = |at: &usize| code.get(*at..).is_some_and(|rest| rest.trim().is_empty());
     line.match_indices("//").map(|(at, _)| at).find(ends).and_then(|at| line.get(at..))
@@ -68,7 +68,7 @@ fn pages(comment: &str) -> impl Iterator<Item = &str> {
         .filter(|word| word.ends_with(".md") || word.ends_with(".rs") || word.contains("decisions/0"))
 }
 
-fn is_here(tree: &Tree, page: &str) -> bool {
+fn is_here(tree: &SourceTree, page: &str) -> bool {
     let ends = |path: &str| path.strip_suffix(page).is_some_and(|before| before.is_empty() || before.ends_with('/'));
     tree.files.iter().any(|file| ends(&file.path) || file.path.contains(&format!("{page}-")))
 }

@@ -3,13 +3,13 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "readers stop trusting documentation with broken references";
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let targets = make_targets(tree);
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.path.ends_with(".md")) {
@@ -34,8 +34,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn finding(file: &File, index: usize, what: String, fix: &str) -> Finding {
-    Finding { path: file.path.clone(), line: index + 1, what, why: WHY, fix: fix.to_owned() }
+fn finding(file: &TextFile, index: usize, what: String, fix: &str) -> TidyViolation {
+    TidyViolation { path: file.path.clone(), line: index + 1, what, why: WHY, fix: fix.to_owned() }
 }
 
 /// The targets of `[text](target)`.
@@ -43,7 +43,7 @@ fn links(line: &str) -> Vec<&str> {
     line.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect()
 }
 
-fn leads_somewhere(tree: &Tree, file: &File, link: &str) -> bool {
+fn leads_somewhere(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
     let path = link.split('#').next().unwrap_or_default();
     if path.is_empty() || link.contains("://") || link.starts_with("mailto:") {
         return true;
@@ -73,7 +73,7 @@ fn command<'a>(line: &'a str, fenced: bool, name: &str) -> Option<&'a str> {
     behind?.split(|c: char| !c.is_alphanumeric() && c != '-').next().filter(|word| !word.is_empty())
 }
 
-fn make_targets(tree: &Tree) -> Vec<&str> {
+fn make_targets(tree: &SourceTree) -> Vec<&str> {
     let makefile = tree.files.iter().find(|file| file.path == "Makefile");
     let lines = makefile.map(|file| file.text.lines()).into_iter().flatten();
     lines

@@ -1,17 +1,17 @@
 //! Every `#[ignore]` test names the make target that runs it.
 
-use crate::tidy::finding::Finding;
-use crate::tidy::tree::Tree;
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::tree::SourceTree;
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let attributes: Vec<String> = test_targets(tree).map(|target| format!("#[ignore = \"make {target}\"]")).collect();
     let mut findings = Vec::new();
     for (file, source) in tree.rust() {
         // The code has its strings and comments blanked, so the attribute is found there and read in the text.
         for (index, (code, line)) in source.code.iter().zip(file.text.lines()).enumerate() {
             if code.contains("#[ignore") && !attributes.iter().any(|attribute| line.contains(attribute)) {
-                findings.push(Finding {
+                findings.push(TidyViolation {
                     path: file.path.clone(),
                     line: index + 1,
                     what: "no make target runs this ignored test".to_owned(),
@@ -25,7 +25,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
 }
 
 /// The make targets that run their ignored tests. `make test` runs none.
-fn test_targets(tree: &Tree) -> impl Iterator<Item = &str> {
+fn test_targets(tree: &SourceTree) -> impl Iterator<Item = &str> {
     let makefile = tree.files.iter().filter(|file| file.path == "Makefile");
     let mut target = "";
     makefile.flat_map(|file| file.text.lines()).filter_map(move |line| {

@@ -13,11 +13,11 @@ mod shape;
 mod walls;
 mod words;
 
-use super::finding::Finding;
-use super::tree::Tree;
+use super::finding::TidyViolation;
+use super::tree::SourceTree;
 
 /// Runs all rules, and sorts the violations by location.
-pub fn all(tree: &Tree) -> Vec<Finding> {
+pub fn all(tree: &SourceTree) -> Vec<TidyViolation> {
     let rules = [
         arrows::check,
         circles::check,
@@ -32,7 +32,7 @@ pub fn all(tree: &Tree) -> Vec<Finding> {
         walls::check,
         words::check,
     ];
-    let mut findings: Vec<Finding> = rules.iter().flat_map(|rule| rule(tree)).collect();
+    let mut findings: Vec<TidyViolation> = rules.iter().flat_map(|rule| rule(tree)).collect();
     findings.sort_by(|a, b| (&a.path, a.line, &a.what).cmp(&(&b.path, b.line, &b.what)));
     findings
 }

@@ -4,19 +4,20 @@
 mod tests;
 
 use crate::mutants::{DIRECTORY, catalogue};
-use crate::tidy::finding::Finding;
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "a mutant that no longer applies tests nothing";
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let files = tree.files.iter().filter(|file| file.path.starts_with(DIRECTORY) && file.path.ends_with(".mutants"));
     files.flat_map(|file| in_file(tree, file)).collect()
 }
 
-fn in_file(tree: &Tree, file: &File) -> Vec<Finding> {
-    let finding = |line, what, fix: &str| Finding { path: file.path.clone(), line, what, why: WHY, fix: fix.into() };
+fn in_file(tree: &SourceTree, file: &TextFile) -> Vec<TidyViolation> {
+    let finding =
+        |line, what, fix: &str| TidyViolation { path: file.path.clone(), line, what, why: WHY, fix: fix.into() };
     let mutants = match catalogue::read(&file.text) {
         Ok(mutants) => mutants,
         Err((line, what)) => return vec![finding(line, what.to_string(), "see xtask/src/mutants/catalogue.rs")],

@@ -1,8 +1,8 @@
 //! Phrases that make a sentence hard to read, in comments, messages and documents.
 
-use crate::tidy::finding::Finding;
+use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::is_whole_word;
-use crate::tidy::tree::Tree;
+use crate::tidy::tree::SourceTree;
 
 /// Each phrase, with what to write instead.
 const PHRASES: [(&str, &str); 5] = [
@@ -15,7 +15,7 @@ const PHRASES: [(&str, &str); 5] = [
 const WHY: &str = "such a sentence has to be read twice";
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     // Recordings keep the words of the version that made them.
     for file in tree.files.iter().filter(|file| file.path != file!() && !file.path.ends_with(".jsonl")) {
@@ -27,7 +27,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
             for (phrase, fix) in PHRASES {
                 if both.match_indices(phrase).any(|(at, _)| at < line.len() && is_whole_word(&both, at, phrase)) {
                     let (path, what) = (file.path.clone(), format!("found {phrase:?}"));
-                    findings.push(Finding { path, line: index + 1, what, why: WHY, fix: fix.to_owned() });
+                    findings.push(TidyViolation { path, line: index + 1, what, why: WHY, fix: fix.to_owned() });
                 }
             }
         }

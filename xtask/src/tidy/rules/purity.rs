@@ -3,9 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
+use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::tree::{SourceTree, TextFile};
 
 const PURE: [&str; 3] = ["crates/core/src/", "crates/wire/src/", "crates/config/src/"];
 const WHY_IO: &str = "decisions and parsers must give the same output for the same input, in tests and replays";
@@ -57,7 +57,7 @@ const WORDS: [&str; 28] = [
 const HASHES: [&str; 2] = ["HashMap", "HashSet"];
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| PURE.iter().any(|p| file.path.starts_with(p))) {
         let mut reported = Vec::new();
@@ -77,8 +77,8 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn outside(file: &File, line: usize, what: &str) -> Finding {
-    Finding {
+fn outside(file: &TextFile, line: usize, what: &str) -> TidyViolation {
+    TidyViolation {
         path: file.path.clone(),
         line,
         what: format!("{what} in a crate that must not use clocks or IO"),
@@ -87,8 +87,8 @@ fn outside(file: &File, line: usize, what: &str) -> Finding {
     }
 }
 
-fn hash(file: &File, line: usize, what: &str) -> Finding {
-    Finding {
+fn hash(file: &TextFile, line: usize, what: &str) -> TidyViolation {
+    TidyViolation {
         path: file.path.clone(),
         line,
         what: format!("{what} in a crate that must be deterministic"),

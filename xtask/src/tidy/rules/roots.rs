@@ -3,18 +3,24 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
+use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
-use crate::tidy::tree::Tree;
+use crate::tidy::tree::SourceTree;
 
 const WHY: &str = "memory safety is reviewed in one small crate";
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (file, source) in tree.rust().filter(|(file, _)| !file.path.starts_with("crates/sys/")) {
         let mut add = |line: usize, what: &str, fix: &str| {
-            findings.push(Finding { path: file.path.clone(), line, what: what.into(), why: WHY, fix: fix.into() });
+            findings.push(TidyViolation {
+                path: file.path.clone(),
+                line,
+                what: what.into(),
+                why: WHY,
+                fix: fix.into(),
+            });
         };
         if is_crate_root(&file.path) && !source.code.iter().any(|line| line.trim() == "#![forbid(unsafe_code)]") {
             add(1, "the crate root does not forbid unsafe code", "add #![forbid(unsafe_code)] below the header");

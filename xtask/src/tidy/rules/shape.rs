@@ -3,9 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
-use crate::tidy::source::{Source, is_whole_word, item_end, line_of};
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::source::{RustSource, is_whole_word, item_end, line_of};
+use crate::tidy::tree::{SourceTree, TextFile};
 
 /// The maximum length of a file in lines. Rust comments do not count, so that the limit never discourages an
 /// explanation.
@@ -14,12 +14,12 @@ const FILE_MAX: usize = 400;
 const FUNCTION_MAX: usize = 100;
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for file in tree.files.iter().filter(|file| file.rust.is_some() || file.path.ends_with(".sh")) {
         let lines = file.text.lines().filter(|line| !line.trim_start().starts_with("//")).count();
         if lines > FILE_MAX {
-            findings.push(Finding {
+            findings.push(TidyViolation {
                 path: file.path.clone(),
                 line: FILE_MAX + 1,
                 what: format!("the file has {lines} lines, {FILE_MAX} are allowed"),
@@ -30,7 +30,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     }
     for (file, source) in tree.rust() {
         if !file.text.starts_with("//!") {
-            findings.push(Finding {
+            findings.push(TidyViolation {
                 path: file.path.clone(),
                 line: 1,
                 what: "the file does not open with //!".to_owned(),
@@ -43,7 +43,7 @@ pub fn check(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-fn functions(file: &File, source: &Source, findings: &mut Vec<Finding>) {
+fn functions(file: &TextFile, source: &RustSource, findings: &mut Vec<TidyViolation>) {
     let code = source.code.join("\n");
     for (start, word) in code.match_indices("fn ") {
         let first = line_of(&code, start);
@@ -54,7 +54,7 @@ fn functions(file: &File, source: &Source, findings: &mut Vec<Finding>) {
         if lines > FUNCTION_MAX {
             let name = code.get(start + word.len()..).unwrap_or_default();
             let name = name.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
-            findings.push(Finding {
+            findings.push(TidyViolation {
                 path: file.path.clone(),
                 line: first + 1,
                 what: format!("fn {name} has {lines} lines, {FUNCTION_MAX} are allowed"),

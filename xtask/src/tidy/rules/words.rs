@@ -3,9 +3,9 @@
 #[cfg(test)]
 mod tests;
 
-use crate::tidy::finding::Finding;
+use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::{has_word, is_whole_word};
-use crate::tidy::tree::{File, Tree};
+use crate::tidy::tree::{SourceTree, TextFile};
 
 /// Macros that mark unfinished code; looked for in code only.
 const IN_CODE: [(&str, &str); 3] =
@@ -14,7 +14,7 @@ const WHY_LEFTOVER: &str = "untracked work is never finished";
 const WHY_PATH: &str = "it exists on one machine only";
 
 /// Returns the violations of this rule.
-pub fn check(tree: &Tree) -> Vec<Finding> {
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     // The strings are assembled, so that this file passes its own rule.
     let notes = [["FIX", "ME"].concat(), ["XX", "X"].concat()];
     let directories = ["work", "root"].map(|name| format!("/{name}/"));
@@ -55,6 +55,12 @@ fn is_first_part(line: &str, at: usize, directory: &str) -> bool {
     is_whole_word(line, at, directory) && !goes_on
 }
 
-fn finding(file: &File, index: usize, word: &str, why: &'static str, fix: &str) -> Finding {
-    Finding { path: file.path.clone(), line: index + 1, what: format!("found {word:?}"), why, fix: fix.to_owned() }
+fn finding(file: &TextFile, index: usize, word: &str, why: &'static str, fix: &str) -> TidyViolation {
+    TidyViolation {
+        path: file.path.clone(),
+        line: index + 1,
+        what: format!("found {word:?}"),
+        why,
+        fix: fix.to_owned(),
+    }
 }

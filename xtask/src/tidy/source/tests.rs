@@ -1,6 +1,6 @@
 //! Tests of reading Rust source.
 
-use super::{Source, has_word, mask};
+use super::{RustSource, has_word, mask};
 
 #[test]
 fn comments_and_literals_are_blanked_in_place() {
@@ -16,15 +16,16 @@ fn comments_and_literals_are_blanked_in_place() {
 #[test]
 fn an_item_behind_cfg_test_is_a_test_and_what_follows_is_not() {
     let text = "fn a() {}\n#[cfg(test)]\nmod tests {\n    fn b() {}\n}\nfn c() {}\n#[cfg(test)]\nmod x;\nfn d() {}\n";
-    let source = Source::new("crates/core/src/a.rs", text);
+    let source = RustSource::new("crates/core/src/a.rs", text);
     assert_eq!(source.test, [false, true, true, true, true, false, true, true, false]);
-    assert!(Source::new("crates/core/src/a/tests.rs", text).is_test(1));
-    assert!(Source::new("crates/core/tests/a.rs", text).is_test(1));
+    assert!(RustSource::new("crates/core/src/a/tests.rs", text).is_test(1));
+    assert!(RustSource::new("crates/core/tests/a.rs", text).is_test(1));
 }
 
 #[test]
 fn use_trees_are_spelled_out() {
-    let source = Source::new("a.rs", "use std::{\n    fs,\n    net::{TcpStream as S, Ipv4Addr},\n};\nuse std::io;\n");
+    let source =
+        RustSource::new("a.rs", "use std::{\n    fs,\n    net::{TcpStream as S, Ipv4Addr},\n};\nuse std::io;\n");
     let paths: Vec<&str> = source.uses.iter().map(|(_, path)| path.as_str()).collect();
     assert_eq!(paths, ["std::fs", "std::net::TcpStream", "std::net::Ipv4Addr", "std::io"]);
     assert_eq!(source.uses.iter().map(|(line, _)| *line).collect::<Vec<_>>(), [1, 1, 1, 5]);

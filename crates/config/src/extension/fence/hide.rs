@@ -2,7 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, FileKind};
 use crate::suggest::nearest;
-use crate::words::{Word, ha_cf_separator, words};
+use crate::words::{SourceWord, ha_cf_separator, words};
 
 const HIDDEN: &str = "***";
 /// Diagnostic codes whose messages quote at most the first word of the line.
@@ -10,14 +10,14 @@ const DISCREET: [&str; 4] = ["unprintable", "extension-not-alone", "comment-tail
 
 /// Returns whether this ha.cf text appears to define a fence device.
 pub fn has_lines(text: &str) -> bool {
-    text.lines().any(|line| shown(line).is_some())
+    text.lines().any(|line| safe_prefix_len(line).is_some())
 }
 
 /// If the line looks like a fence line, returns the length of the prefix that is safe to show: keyword, node and type.
-pub(crate) fn shown(line: &str) -> Option<usize> {
+pub(crate) fn safe_prefix_len(line: &str) -> Option<usize> {
     let all =
         words(line.as_bytes(), 0, |byte| ha_cf_separator(byte) || matches!(byte, b'#' | b'@' | b'?' | b'"' | b'\''));
-    let begins = |(at, word): (usize, &Word)| {
+    let begins = |(at, word): (usize, &SourceWord)| {
         let (before, text) = (line[..word.span.start].trim_end_matches([' ', '\t', '?']), word.text.to_lowercase());
         let first = at == 0 || before.ends_with("#@");
         let alike = nearest(&text, ["fence", "fencing", "stonith", "stonith_host"]).is_some();
@@ -33,7 +33,7 @@ pub(crate) fn shown(line: &str) -> Option<usize> {
 pub(crate) fn hide(found: &mut [Diagnostic]) {
     for diagnostic in found.iter_mut().filter(|diagnostic| diagnostic.file == FileKind::HaCf) {
         let Some(place) = &mut diagnostic.place else { continue };
-        let Some(end) = shown(&place.text) else { continue };
+        let Some(end) = safe_prefix_len(&place.text) else { continue };
         if diagnostic.suggestion.as_deref().is_some_and(has_lines) {
             diagnostic.suggestion = None;
         }

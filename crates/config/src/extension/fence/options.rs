@@ -1,30 +1,30 @@
 //! Parses the `name=value` options of a fence line, including quotes and `@FILE`. Errors identify an option by its
 //! position, because any word may be a secret.
 
-use super::device::Value;
+use super::device::SecretValue;
 use super::error::{FenceOptionError, FenceSyntaxError};
-use crate::tokens::{Quotes, Token, name_and_value};
+use crate::tokens::{Quotes, SettingToken, name_and_value};
 
 /// The options in line order, with lower-case names.
 #[derive(Debug, Default)]
-pub(super) struct Options(pub Vec<(String, Value)>);
+pub(super) struct FenceOptions(pub Vec<(String, SecretValue)>);
 
-impl Options {
+impl FenceOptions {
     /// Parses every token as an option.
-    pub fn read(tokens: &[Token]) -> Result<Options, FenceSyntaxError> {
+    pub fn read(tokens: &[SettingToken]) -> Result<FenceOptions, FenceSyntaxError> {
         let numbered = (1..)
             .zip(tokens)
-            .map(|(number, token)| one(token).map_err(|error| FenceSyntaxError::BadOption { number, error }));
-        numbered.collect::<Result<_, _>>().map(Options)
+            .map(|(number, token)| parse_option(token).map_err(|error| FenceSyntaxError::BadOption { number, error }));
+        numbered.collect::<Result<_, _>>().map(FenceOptions)
     }
 
     /// Removes and returns all values of a repeatable option.
-    pub fn take_all(&mut self, name: &str) -> Vec<Value> {
+    pub fn take_all(&mut self, name: &str) -> Vec<SecretValue> {
         self.0.extract_if(.., |(known, _)| known == name).map(|(_, value)| value).collect()
     }
 
     /// Removes and returns an option that may appear at most once.
-    pub fn take(&mut self, name: &str) -> Result<Option<Value>, FenceSyntaxError> {
+    pub fn take(&mut self, name: &str) -> Result<Option<SecretValue>, FenceSyntaxError> {
         let mut all = self.take_all(name);
         if all.len() > 1 { Err(FenceSyntaxError::Duplicate { name: name.to_owned() }) } else { Ok(all.pop()) }
     }
@@ -32,8 +32,8 @@ impl Options {
     /// Removes and returns an option that is not secret, and so cannot come from a file.
     pub fn take_text(&mut self, name: &str) -> Result<Option<String>, FenceSyntaxError> {
         match self.take(name)? {
-            Some(Value::File(_)) => Err(FenceSyntaxError::FileNotAllowed { name: name.to_owned() }),
-            Some(Value::Text(text)) => Ok(Some(text)),
+            Some(SecretValue::File(_)) => Err(FenceSyntaxError::FileNotAllowed { name: name.to_owned() }),
+            Some(SecretValue::Text(text)) => Ok(Some(text)),
             None => Ok(None),
         }
     }
@@ -41,13 +41,13 @@ impl Options {
 
 /// Returns whether the value is used exactly as written. It may be a password, so only straight quotes around the whole
 /// value are removed.
-fn is_literal(token: &Token) -> bool {
+fn is_literal(token: &SettingToken) -> bool {
     token.quotes != Quotes::Plain || token.ends_in_comma() && !token.raw.contains([' ', '\t'])
 }
 
 /// A message for each option with punctuation that is probably not meant as part of its value.
-pub(super) fn doubts(tokens: &[Token]) -> impl Iterator<Item = String> {
-    let literal = (1..).zip(tokens).filter(|(_, token)| is_literal(token) && one(token).is_ok());
+pub(super) fn punctuation_warnings(tokens: &[SettingToken]) -> impl Iterator<Item = String> {
+    let literal = (1..).zip(tokens).filter(|(_, token)| is_literal(token) && parse_option(token).is_ok());
     literal.filter_map(|(number, token)| match token.quotes {
         _ if token.ends_in_comma() => {
             Some(format!("the trailing comma of fence option {number} is treated as part of its value"))
@@ -57,7 +57,7 @@ pub(super) fn doubts(tokens: &[Token]) -> impl Iterator<Item = String> {
     })
 }
 
-fn one(token: &Token) -> Result<(String, Value), FenceOptionError> {
+fn parse_option(token: &SettingToken) -> Result<(String, SecretValue), FenceOptionError> {
     let Some((name, written)) = name_and_value(&token.raw) else {
         return Err(match token.raw.as_str() {
             "\\" => FenceOptionError::Continuation,
@@ -72,10 +72,10 @@ fn one(token: &Token) -> Result<(String, Value), FenceOptionError> {
     }
     let value = name_and_value(&token.word.text).filter(|_| !is_literal(token)).map_or(written, |(_, value)| value);
     let value = match value.strip_prefix('@') {
-        Some(path) if path.starts_with('/') => Value::File(path.into()),
+        Some(path) if path.starts_with('/') => SecretValue::File(path.into()),
         Some(_) => return Err(FenceOptionError::RelativePath),
         None if value.is_empty() => return Err(FenceOptionError::NoValue),
-        None => Value::Text(value.to_owned()),
+        None => SecretValue::Text(value.to_owned()),
     };
     Ok((name.to_ascii_lowercase(), value))
 }

@@ -1,6 +1,6 @@
 //! Detects fence devices that control the same outlet or BMC, as far as the configuration shows.
 
-use super::device::{Device, Http, Value, Way, is_secret};
+use super::device::{FenceDevice, FenceMethod, HttpFenceConfig, SecretValue, is_secret};
 use std::collections::BTreeMap;
 
 /// Name prefixes of agents and plugins for a BMC, which controls a single machine. Other agents may select the machine
@@ -21,24 +21,24 @@ const BOARDS: [&str; 11] = [
 /// Options whose names contain one of these do not select a machine.
 const INCIDENTAL: [&str; 8] = ["username", "login", "delay", "timeout", "wait", "ssl", "lanplus", "verbose"];
 
-impl Device {
+impl FenceDevice {
     /// Returns whether the device is the node's BMC, which loses power together with the node.
-    pub fn is_board(&self) -> bool {
+    pub fn is_bmc(&self) -> bool {
         BOARDS.iter().any(|board| self.kind().starts_with(board))
     }
 
     /// Returns whether both devices control or query the same machine. Values in files may differ between nodes, so
     /// they never match.
-    pub fn is_same_plug(&self, other: &Device) -> bool {
-        match (&self.way, &other.way) {
-            (Way::Http(one), Way::Http(other)) => is_same_request(one, other),
+    pub fn is_same_plug(&self, other: &FenceDevice) -> bool {
+        match (&self.method, &other.method) {
+            (FenceMethod::Http(one), FenceMethod::Http(other)) => is_same_request(one, other),
             _ => self.agent_target().is_some_and(|target| Some(target) == other.agent_target()),
         }
     }
 
     /// Returns the options that select the machine, with deprecated names normalised.
     fn agent_target(&self) -> Option<BTreeMap<&str, &str>> {
-        let Way::Agent { options, .. } = &self.way else { return None };
+        let FenceMethod::Agent { options, .. } = &self.method else { return None };
         let mut target = BTreeMap::new();
         for (name, value) in options {
             let name = match name.as_str() {
@@ -49,12 +49,12 @@ impl Device {
             };
             target.insert(name, value.text()?);
         }
-        (self.is_board() && target.contains_key("ip") || target.contains_key("plug")).then_some(target)
+        (self.is_bmc() && target.contains_key("ip") || target.contains_key("plug")).then_some(target)
     }
 }
 
-fn is_same_request(one: &Http, other: &Http) -> bool {
-    let is_inline = |value: &Value| value.text().is_some();
+fn is_same_request(one: &HttpFenceConfig, other: &HttpFenceConfig) -> bool {
+    let is_inline = |value: &SecretValue| value.text().is_some();
     let switches = one.off == other.off && is_inline(&one.off.url) && one.off.body.iter().all(is_inline);
     let reports = (&one.is, &one.expect) == (&other.is, &other.expect) && is_inline(&one.is);
     one.headers == other.headers && (switches || reports)

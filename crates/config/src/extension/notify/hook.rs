@@ -5,7 +5,7 @@ use std::fmt;
 
 /// The payload format of a webhook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HookFormat {
+pub enum WebhookFormat {
     /// The complete notification as generic JSON.
     Json,
     Slack,
@@ -18,21 +18,21 @@ pub enum HookFormat {
     Gotify,
 }
 
-impl HookFormat {
+impl WebhookFormat {
     /// All formats, with the prefix that selects each one: `ntfy=https://...`.
-    pub const ALL: [(&str, HookFormat); 9] = [
-        ("slack", HookFormat::Slack),
-        ("mattermost", HookFormat::Mattermost),
-        ("teams", HookFormat::Teams),
-        ("googlechat", HookFormat::GoogleChat),
-        ("discord", HookFormat::Discord),
-        ("telegram", HookFormat::Telegram),
-        ("ntfy", HookFormat::Ntfy),
-        ("gotify", HookFormat::Gotify),
-        ("json", HookFormat::Json),
+    pub const ALL: [(&str, WebhookFormat); 9] = [
+        ("slack", WebhookFormat::Slack),
+        ("mattermost", WebhookFormat::Mattermost),
+        ("teams", WebhookFormat::Teams),
+        ("googlechat", WebhookFormat::GoogleChat),
+        ("discord", WebhookFormat::Discord),
+        ("telegram", WebhookFormat::Telegram),
+        ("ntfy", WebhookFormat::Ntfy),
+        ("gotify", WebhookFormat::Gotify),
+        ("json", WebhookFormat::Json),
     ];
 
-    pub(super) fn named(word: &str) -> Option<HookFormat> {
+    pub(super) fn named(word: &str) -> Option<WebhookFormat> {
         let word = word.replace(['-', '_'], "");
         Self::ALL.into_iter().find_map(|(name, format)| name.eq_ignore_ascii_case(&word).then_some(format))
     }
@@ -40,8 +40,8 @@ impl HookFormat {
 
 /// A webhook. Its path and query are secret, because anyone who knows them can post messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hook {
-    pub format: HookFormat,
+pub struct Webhook {
+    pub format: WebhookFormat,
     /// Scheme, user, host and port.
     pub server: String,
     pub path: String,
@@ -49,9 +49,9 @@ pub struct Hook {
     pub query: Vec<String>,
 }
 
-impl Hook {
+impl Webhook {
     /// Parses an HTTP or HTTPS URL, and infers the payload format from it.
-    pub fn parse(url: &str) -> Option<Hook> {
+    pub fn parse(url: &str) -> Option<Webhook> {
         let (scheme, rest) = url.split('#').next()?.split_once("://")?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -59,8 +59,8 @@ impl Hook {
         let known = matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https");
         let (server, query) =
             (format!("{scheme}://{authority}"), query.split_terminator('&').map(Into::into).collect());
-        let hook = Hook { format: HookFormat::Json, server, path: path.to_owned(), query };
-        (plain && known && !authority.is_empty()).then(|| Hook { format: hook.guess(), ..hook })
+        let hook = Webhook { format: WebhookFormat::Json, server, path: path.to_owned(), query };
+        (plain && known && !authority.is_empty()).then(|| Webhook { format: hook.guess(), ..hook })
     }
 
     /// Returns the full URL, including its secrets.
@@ -78,13 +78,13 @@ impl Hook {
     pub(super) fn incomplete(&self) -> Option<&'static str> {
         let path = self.path.trim_end_matches('/').to_ascii_lowercase();
         match self.format {
-            HookFormat::Telegram if !path.ends_with("/sendmessage") || !self.has("chat_id") => {
+            WebhookFormat::Telegram if !path.ends_with("/sendmessage") || !self.has("chat_id") => {
                 Some("https://api.telegram.org/botTOKEN/sendMessage?chat_id=NUMBER")
             }
-            HookFormat::Gotify if !path.ends_with("/message") || !self.has("token") => {
+            WebhookFormat::Gotify if !path.ends_with("/message") || !self.has("token") => {
                 Some("https://HOST/message?token=TOKEN")
             }
-            HookFormat::Ntfy if path.is_empty() => Some("https://HOST/TOPIC"),
+            WebhookFormat::Ntfy if path.is_empty() => Some("https://HOST/TOPIC"),
             _ => None,
         }
     }
@@ -93,26 +93,28 @@ impl Hook {
         self.server.rsplit(['@', '/']).next().unwrap_or_default()
     }
 
-    fn guess(&self) -> HookFormat {
+    fn guess(&self) -> WebhookFormat {
         let host = format!(".{}", self.host_and_port().split(':').next().unwrap_or_default().to_ascii_lowercase());
         let under = |domains: &[&str]| domains.iter().any(|domain| host.ends_with(domain));
         let is_mattermost_id = |id: &str| id.len() == 26 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
         match self.path.as_str() {
             // Slack's workflows and ntfy's templates pick their own fields out of any JSON.
-            path if under(&[".slack.com", ".slack-gov.com"]) && path.starts_with("/services/") => HookFormat::Slack,
-            _ if host.starts_with(".ntfy.") && !self.has("template") && !self.has("tpl") => HookFormat::Ntfy,
-            _ if under(&[".logic.azure.com", ".api.powerplatform.com"]) => HookFormat::Teams,
-            _ if under(&[".chat.googleapis.com"]) => HookFormat::GoogleChat,
-            _ if under(&[".discord.com", ".discordapp.com"]) => HookFormat::Discord,
-            _ if under(&[".api.telegram.org"]) => HookFormat::Telegram,
-            path if path.rsplit_once("/hooks/").is_some_and(|(_, id)| is_mattermost_id(id)) => HookFormat::Mattermost,
-            path if path.ends_with("/message") && self.has("token") => HookFormat::Gotify,
-            _ => HookFormat::Json,
+            path if under(&[".slack.com", ".slack-gov.com"]) && path.starts_with("/services/") => WebhookFormat::Slack,
+            _ if host.starts_with(".ntfy.") && !self.has("template") && !self.has("tpl") => WebhookFormat::Ntfy,
+            _ if under(&[".logic.azure.com", ".api.powerplatform.com"]) => WebhookFormat::Teams,
+            _ if under(&[".chat.googleapis.com"]) => WebhookFormat::GoogleChat,
+            _ if under(&[".discord.com", ".discordapp.com"]) => WebhookFormat::Discord,
+            _ if under(&[".api.telegram.org"]) => WebhookFormat::Telegram,
+            path if path.rsplit_once("/hooks/").is_some_and(|(_, id)| is_mattermost_id(id)) => {
+                WebhookFormat::Mattermost
+            }
+            path if path.ends_with("/message") && self.has("token") => WebhookFormat::Gotify,
+            _ => WebhookFormat::Json,
         }
     }
 }
 
-impl fmt::Display for Hook {
+impl fmt::Display for Webhook {
     /// Shows only the scheme, host and port, which are not secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.server.split(':').next().unwrap_or_default(), self.host_and_port())

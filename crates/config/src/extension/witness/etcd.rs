@@ -1,7 +1,7 @@
 //! Parses `#@ witness etcd:https://A:2379,B:2379,C:2379/PREFIX [cacert=/FILE] [cert=/FILE key=/FILE]`.
 
 use super::{host_and_port, path};
-use crate::words::Word;
+use crate::words::SourceWord;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ const FORM: &str = "expected etcd:https://HOST,HOST,HOST/PREFIX, without spaces;
 
 /// An etcd cluster as the witness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Etcd {
+pub struct EtcdConfig {
     /// `http` or `https`.
     pub scheme: String,
     /// `HOST:PORT` of each member.
@@ -32,9 +32,9 @@ pub(super) fn place(word: &str) -> Option<&str> {
     word.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("etcd")).map(|(_, place)| place)
 }
 
-impl Etcd {
+impl EtcdConfig {
     /// Each member may repeat the scheme, as in the `--endpoints` of etcdctl.
-    pub(super) fn parse(place: &str) -> Result<Etcd, &'static str> {
+    pub(super) fn parse(place: &str) -> Result<EtcdConfig, &'static str> {
         let scheme = place.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
         let scheme = scheme.filter(|scheme| scheme == "http" || scheme == "https").ok_or(FORM)?;
         let mut members = Vec::new();
@@ -54,10 +54,10 @@ impl Etcd {
         let (last, prefix) = members.pop().and_then(|last| last.split_once('/')).ok_or(FORM)?;
         let members = members.into_iter().chain([last]).map(member).collect::<Result<_, _>>()?;
         let prefix = path(prefix.trim_start_matches('/')).map_err(|_| FORM)?;
-        Ok(Etcd { scheme, members, prefix, cacert: None, cert: None, key: None })
+        Ok(EtcdConfig { scheme, members, prefix, cacert: None, cert: None, key: None })
     }
 
-    pub(super) fn with(mut self, option: &Word) -> Result<Etcd, &'static str> {
+    pub(super) fn with(mut self, option: &SourceWord) -> Result<EtcdConfig, &'static str> {
         let (place, file) = match option.text.split_once('=') {
             Some(("cacert", file)) => (&mut self.cacert, file),
             Some(("cert", file)) => (&mut self.cert, file),
@@ -70,7 +70,7 @@ impl Etcd {
         if place.replace(file.into()).is_some() { Err("this option is given twice") } else { Ok(self) }
     }
 
-    pub(super) fn checked(self) -> Result<Etcd, &'static str> {
+    pub(super) fn checked(self) -> Result<EtcdConfig, &'static str> {
         if self.cert.is_some() != self.key.is_some() {
             return Err("`cert=` and `key=` must be used together");
         }
@@ -87,7 +87,7 @@ fn member(text: &str) -> Result<String, &'static str> {
     Ok(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
-impl fmt::Display for Etcd {
+impl fmt::Display for EtcdConfig {
     /// Omits the certificate paths, which may differ between nodes.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "etcd:{}://{}/{}", self.scheme, self.members.join(","), self.prefix)
@@ -110,7 +110,7 @@ fn each_spelling_is_read_as_it_was_meant_or_refused_with_the_cause() {
         ("https://a,b,c,d,e,f,g,h/ha", "at most seven"),
     ] {
         let read =
-            Etcd::parse(place).map_or_else(|why| why.chars().take(expected.len()).collect(), |it| it.to_string());
+            EtcdConfig::parse(place).map_or_else(|why| why.chars().take(expected.len()).collect(), |it| it.to_string());
         assert_eq!(read, expected, "{place}");
     }
 }

@@ -1,25 +1,25 @@
 //! Detects a witness that runs on a cluster node, and so would fail together with it.
 
-use super::{Folder, Witness, host_and_port};
+use super::{StoreLocation, WitnessConfig, host_and_port};
 use std::net::IpAddr;
 use systole_core::NodeName;
 
-impl Witness {
+impl WitnessConfig {
     /// Returns the name or address of each witness server. The server of a mounted directory is unknown.
     pub fn hosts(&self) -> Vec<String> {
         let servers: Vec<&str> = match self {
-            Witness::Machine { host, .. } => vec![host],
-            Witness::Folder(Folder::Dir { .. }) => Vec::new(),
-            Witness::Folder(Folder::Ssh { login, .. }) => login.rsplit('@').take(1).collect(),
-            Witness::Folder(Folder::S3 { server, .. }) => server.rsplit('/').take(1).collect(),
-            Witness::Folder(Folder::Etcd(etcd)) => etcd.members.iter().map(String::as_str).collect(),
+            WitnessConfig::Machine { host, .. } => vec![host],
+            WitnessConfig::Store(StoreLocation::Dir { .. }) => Vec::new(),
+            WitnessConfig::Store(StoreLocation::Ssh { login, .. }) => login.rsplit('@').take(1).collect(),
+            WitnessConfig::Store(StoreLocation::S3 { server, .. }) => server.rsplit('/').take(1).collect(),
+            WitnessConfig::Store(StoreLocation::Etcd(etcd)) => etcd.members.iter().map(String::as_str).collect(),
         };
         servers.into_iter().filter_map(|server| Some(host_and_port(server).ok()?.0)).collect()
     }
 
     /// Returns whether the witness loses the majority of its servers when `node` fails.
     pub fn fails_with(&self, node: &NodeName, addresses: &[IpAddr], resolve: impl Fn(&str) -> Vec<IpAddr>) -> bool {
-        Witness::lacks_majority(&self.servers_on(node, addresses, resolve))
+        WitnessConfig::lacks_majority(&self.servers_on(node, addresses, resolve))
     }
 
     /// Returns whether at least half of the servers are lost. `lost` has one entry per server.
@@ -42,10 +42,10 @@ impl Witness {
         self.hosts().iter().map(is_on_node).collect()
     }
 
-    /// Returns the warning text for a witness for which [`Witness::fails_with`] is true.
+    /// Returns the warning text for a witness for which [`WitnessConfig::fails_with`] is true.
     pub fn explain_host(&self, node: &NodeName) -> String {
         let fix = match self {
-            Witness::Folder(Folder::Etcd(_)) => {
+            WitnessConfig::Store(StoreLocation::Etcd(_)) => {
                 "list all etcd members, and run fewer than half of them on any one node"
             }
             _ => "move the witness to a third host",

@@ -31,7 +31,7 @@ fn directives_in_one_line_are_read_as_if_each_had_its_own() {
 
 /// The configuration must parse identically whether or not the node currently has the service address.
 #[test]
-fn an_address_that_moves_is_none_of_this_machine() {
+fn service_address_is_not_treated_as_a_local_address() {
     let text = "bcast eth0\nauto_failback on\nnode nico.test.local dracofeu\nucast eth0 192.168.1.236\n";
     let mut holder = nico();
     holder.interfaces[1].networks.push(([192, 168, 1, 236].into(), 24));
@@ -48,7 +48,7 @@ fn an_old_kernel_is_a_warning_and_the_node_starts() {
 }
 
 #[test]
-fn a_name_that_only_a_name_server_knows_is_told_where_a_service_asks_for_it() {
+fn dns_only_host_name_gets_a_warning_if_there_are_services() {
     let mut around = nico();
     around.unresolved = true;
     let told = |haresources: &str| {

@@ -5,7 +5,7 @@ use crate::common::{GOOD_AUTHKEYS, sources};
 use systole_config::profile::LongestSilence;
 
 #[test]
-fn a_profile_gives_the_times_that_no_line_gives() {
+fn profile_supplies_unset_timeouts() {
     let without: String = GOOD_HA_CF
         .lines()
         .filter(|l| !["keepalive", "warntime", "deadtime", "initdead"].iter().any(|time| l.starts_with(time)))

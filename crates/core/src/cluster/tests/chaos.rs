@@ -1,24 +1,25 @@
 //! Seeded random faults. Only a partition or a stall may cause a split brain, and exactly one node runs the group
 //! afterwards.
 
-use super::world::{KEY, World, millis, name, secs};
-use crate::{Ask, Which};
+use super::world::{KEY, TestCluster, millis, name, secs};
+use crate::{ClusterRequest, GroupSelection};
 use std::sync::Mutex;
 
-const WORDS: [Which; 4] = [Which::All, Which::Local, Which::Foreign, Which::Failback];
+const WORDS: [GroupSelection; 4] =
+    [GroupSelection::All, GroupSelection::Local, GroupSelection::Foreign, GroupSelection::Failback];
 
-fn misfortune(world: &mut World) {
+fn inject_fault(world: &mut TestCluster) {
     let names: Vec<String> = world.nodes.keys().map(|n| n.as_str().to_owned()).collect();
     let text = &*names[world.random() as usize % names.len()];
     let up = world.nodes[&name(text)].core.is_some();
     let word = WORDS[(world.random() % 4) as usize];
     match world.random() % 10 {
         0 if up => world.power_cut(text),
-        1 if up => drop(world.ask(text, Ask::Shutdown)),
-        2 if up => drop(world.ask(text, Ask::Standby { which: word })),
-        3 if up => drop(world.ask(text, Ask::Takeover { which: word })),
-        4 if up => drop(world.ask(text, Ask::Cleanup { group: None })),
-        5 if up => drop(world.ask(text, Ask::Move { group: KEY.into(), node: name("a") })),
+        1 if up => drop(world.ask(text, ClusterRequest::Shutdown)),
+        2 if up => drop(world.ask(text, ClusterRequest::Standby { which: word })),
+        3 if up => drop(world.ask(text, ClusterRequest::Takeover { which: word })),
+        4 if up => drop(world.ask(text, ClusterRequest::Cleanup { group: None })),
+        5 if up => drop(world.ask(text, ClusterRequest::Move { group: KEY.into(), node: name("a") })),
         6 => {
             let node = world.node(text);
             node.broken = !node.broken;
@@ -33,7 +34,7 @@ fn misfortune(world: &mut World) {
 }
 
 /// Injects a random fault, including partitions and stalls, which no timeout can tell from a dead peer.
-fn isolation(world: &mut World) {
+fn isolation(world: &mut TestCluster) {
     let text = if world.random().is_multiple_of(2) { "a" } else { "b" };
     match world.random() % 6 {
         0 => world.partition("a", "b", true),
@@ -42,12 +43,12 @@ fn isolation(world: &mut World) {
             let span = millis(world.random() % 30_000);
             world.stop_process(text, span);
         }
-        _ => misfortune(world),
+        _ => inject_fault(world),
     }
 }
 
 /// Fixes all faults, boots all nodes and clears their failures.
-fn mend(world: &mut World) {
+fn fix_all_faults(world: &mut TestCluster) {
     world.run(secs(31));
     world.partition("a", "b", false);
     for text in ["a", "b"] {
@@ -56,7 +57,7 @@ fn mend(world: &mut World) {
         if world.nodes[&name(text)].core.is_none() {
             world.boot(text);
         }
-        world.ask(text, Ask::Cleanup { group: None });
+        world.ask(text, ClusterRequest::Cleanup { group: None });
     }
 }
 
@@ -73,33 +74,33 @@ fn play(seeds: impl Iterator<Item = u64> + Send, seed: impl Fn(u64) + Sync) {
 }
 
 #[test]
-fn random_misfortune_without_partition_never_makes_two_holders_and_ends_with_one() {
+fn random_faults_without_partition_cause_no_split_brain() {
     play(0..400, |seed| {
-        let mut world = World::new(&["a", "b"]).seed(seed, seed % 100);
+        let mut world = TestCluster::new(&["a", "b"]).seed(seed, seed % 100);
         world.boot("a");
         world.boot("b");
         for _ in 0..60 {
-            misfortune(&mut world);
+            inject_fault(&mut world);
             let pause = millis(world.random() % 15_000);
             world.run(pause);
             assert_eq!(world.both, secs(0), "seed {seed}: split brain before {:?}", world.now);
         }
-        mend(&mut world);
+        fix_all_faults(&mut world);
         world.run(secs(90));
-        assert_eq!(world.holders().len(), 1, "seed {seed}: after all faults were fixed");
+        assert_eq!(world.active_nodes().len(), 1, "seed {seed}: after all faults were fixed");
         assert_eq!(world.both, secs(0), "seed {seed}");
     });
 }
 
 #[test]
-fn three_nodes_under_random_misfortune_never_have_two_holders() {
+fn random_faults_cause_no_split_brain_among_three_nodes() {
     play(0..200, |seed| {
-        let mut world = World::new(&["a", "b", "c"]).seed(seed, seed % 100);
+        let mut world = TestCluster::new(&["a", "b", "c"]).seed(seed, seed % 100);
         for text in ["a", "b", "c"] {
             world.boot(text);
         }
         for _ in 0..60 {
-            misfortune(&mut world);
+            inject_fault(&mut world);
             let pause = millis(world.random() % 15_000);
             world.run(pause);
             assert_eq!(world.both, secs(0), "seed {seed}: split brain before {:?}", world.now);
@@ -110,10 +111,10 @@ fn three_nodes_under_random_misfortune_never_have_two_holders() {
             if world.nodes[&name(text)].core.is_none() {
                 world.boot(text);
             }
-            world.ask(text, Ask::Cleanup { group: None });
+            world.ask(text, ClusterRequest::Cleanup { group: None });
         }
         world.run(secs(90));
-        assert_eq!(world.holders().len(), 1, "seed {seed}: all three are back");
+        assert_eq!(world.active_nodes().len(), 1, "seed {seed}: all three are back");
     });
 }
 
@@ -121,7 +122,7 @@ fn three_nodes_under_random_misfortune_never_have_two_holders() {
 fn after_partitions_and_stalls_of_any_kind_one_holder_is_left() {
     // In the extra seed, both nodes release the group to each other in the same epoch, which must not deadlock.
     play((0..400).chain([768]), |seed| {
-        let mut world = World::new(&["a", "b"]).seed(seed, seed % 100);
+        let mut world = TestCluster::new(&["a", "b"]).seed(seed, seed % 100);
         world.boot("a");
         world.boot("b");
         for _ in 0..60 {
@@ -129,12 +130,12 @@ fn after_partitions_and_stalls_of_any_kind_one_holder_is_left() {
             let pause = millis(world.random() % 15_000);
             world.run(pause);
         }
-        mend(&mut world);
+        fix_all_faults(&mut world);
         // Heartbeats resume within a keepalive, so a split brain ends well before deadtime.
         world.run(secs(5));
         world.both = secs(0);
         world.run(secs(90));
-        assert_eq!(world.holders().len(), 1, "seed {seed}: after all faults were fixed");
+        assert_eq!(world.active_nodes().len(), 1, "seed {seed}: after all faults were fixed");
         assert_eq!(world.both, secs(0), "seed {seed}: split brain long after the partition healed");
     });
 }

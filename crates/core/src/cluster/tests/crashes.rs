@@ -1,23 +1,23 @@
 //! Tests of active nodes that crash and return before they are declared dead.
 
-use super::world::{World, millis, name, secs};
+use super::world::{TestCluster, millis, name, secs};
 use crate::{ClaimState, Event};
 
 /// Powers the node off for five seconds.
-fn crash(world: &mut World, node: &str) {
+fn crash(world: &mut TestCluster, node: &str) {
     world.power_cut(node);
     world.run(secs(5));
     world.boot(node);
 }
 
-fn held_down(world: &World, node: &str) -> Vec<u64> {
+fn held_down(world: &TestCluster, node: &str) -> Vec<u64> {
     let events = world.nodes[&name(node)].events.iter();
     events.filter_map(|(_, e)| if let Event::HeldDown { for_ms, .. } = e { Some(*for_ms) } else { None }).collect()
 }
 
 #[test]
 fn a_home_that_crashes_again_and_again_waits_longer_each_time() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     crash(&mut world, "a");
     world.until(secs(1), "a serves", |w| w.serves("a"));
     for pause in [20, 40, 80, 160, 320, 640, 640] {
@@ -39,7 +39,7 @@ fn a_home_that_crashes_again_and_again_waits_longer_each_time() {
 #[test]
 fn files_that_name_each_other_as_home_still_give_one_owner() {
     for first in ["a", "b"] {
-        let mut world = World::new(&["a", "b"]);
+        let mut world = TestCluster::new(&["a", "b"]);
         world.crosswise = true;
         world.boot(first);
         world.run(millis(700));
@@ -51,7 +51,7 @@ fn files_that_name_each_other_as_home_still_give_one_owner() {
         assert_eq!(world.both, secs(0));
         let other = if owner == "a" { "b" } else { "a" };
         assert_eq!(world.here(other), ClaimState::Idle);
-        assert!(world.said(other).len() < 60, "no circle of wishes: {}", world.said(other).len());
+        assert!(world.send_times(other).len() < 60, "no circle of wishes: {}", world.send_times(other).len());
         world.power_cut(owner);
         world.until(secs(12), "the other one serves", |w| w.serves(other));
     }

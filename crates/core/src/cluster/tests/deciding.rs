@@ -1,18 +1,18 @@
 //! Tests of the timeline of starts and stops that `systole why` shows.
 
-use super::world::{World, name, secs};
-use crate::status::Verdict;
-use crate::{Ask, Decision, Probing, Which};
+use super::world::{TestCluster, name, secs};
+use crate::status::TimeoutReason;
+use crate::{ArpProbeMode, ClusterRequest, GroupDecision, GroupSelection};
 
-fn decision(world: &World, node: &str) -> Decision {
+fn decision(world: &TestCluster, node: &str) -> GroupDecision {
     let core = world.core(node);
     core.decision(core.groups[0].settings.id).unwrap().clone()
 }
 
 #[test]
 fn a_takeover_from_a_silent_node_knows_each_moment_of_the_silence() {
-    let mut world = World::settled(&["a", "b"]);
-    world.probe = Probing::On;
+    let mut world = TestCluster::settled(&["a", "b"]);
+    world.probe = ArpProbeMode::On;
     for node in ["a", "b"] {
         world.power_cut(node);
         world.boot(node);
@@ -23,28 +23,28 @@ fn a_takeover_from_a_silent_node_knows_each_moment_of_the_silence() {
     world.power_cut("a");
     world.until(secs(11), "b serves", |w| w.serves("b"));
     let told = decision(&world, "b");
-    let (silence, wire) = (told.silence.unwrap(), told.wire.unwrap());
+    let (silence, wire) = (told.silence.unwrap(), told.arp_probe.unwrap());
     let heard = silence.last_heard.unwrap();
     let in_order = [heard, silence.questioned.unwrap(), wire.0, wire.1, silence.verdict, told.at];
     assert!(in_order.is_sorted(), "{told:?}");
     assert!(cut.since(heard) <= secs(2) && told.at.since(heard) == secs(10), "{told:?}");
     assert_eq!((told.from, told.asked, told.letting_go), (Some(name("a")), None, None));
-    assert_eq!(silence.limit, Some(Verdict::Learning));
+    assert_eq!(silence.limit, Some(TimeoutReason::Learning));
 }
 
 #[test]
 fn a_planned_move_knows_who_asked_and_who_let_go() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     let asked = world.now;
-    world.ask("a", Ask::Standby { which: Which::All });
+    world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.until(secs(2), "b serves", |w| w.serves("b"));
     let (gave, took) = (decision(&world, "a"), decision(&world, "b"));
     assert_eq!((gave.asked, gave.at), (Some(asked), asked));
     assert!(took.letting_go.is_some_and(|at| at <= took.at), "{took:?}");
-    assert_eq!((took.from, took.asked, took.silence, took.wire), (Some(name("a")), None, None, None));
+    assert_eq!((took.from, took.asked, took.silence, took.arp_probe), (Some(name("a")), None, None, None));
     world.run(secs(5));
     let asked = world.now;
-    world.ask("a", Ask::Takeover { which: Which::All });
+    world.ask("a", ClusterRequest::Takeover { which: GroupSelection::All });
     world.until(secs(2), "a serves", |w| w.serves("a"));
     let took = decision(&world, "a");
     assert_eq!((took.asked, &took.from), (Some(asked), &Some(name("b"))));

@@ -1,21 +1,21 @@
 //! Tests of groups that follow a leader instead of the normal placement rules.
 
-use super::world::{KEY, World, secs};
-use crate::{GroupId, Input, Lead};
+use super::world::{KEY, TestCluster, secs};
+use crate::{GroupId, Input, LeaderState};
 
 #[test]
 fn where_two_nodes_say_that_they_lead_nothing_moves() {
-    let mut world = World::new(&["a", "b"]);
+    let mut world = TestCluster::new(&["a", "b"]);
     world.follows = true;
     world.boot("a");
     world.boot("b");
-    let says = |lead| Input::Followed { group: GroupId::of_key(KEY), lead, said: String::new() };
-    world.input("a", says(Lead::NotHere));
-    world.input("b", says(Lead::Here));
+    let says = |lead| Input::LeaderChecked { group: GroupId::of_key(KEY), lead, said: String::new() };
+    world.input("a", says(LeaderState::NotHere));
+    world.input("b", says(LeaderState::Here));
     world.until(secs(3), "the leader serves", |w| w.serves("b"));
     world.run(secs(30));
     // The group does not fail back when its home node also reports that it leads.
-    world.input("a", says(Lead::Here));
+    world.input("a", says(LeaderState::Here));
     world.run(secs(120));
     assert!(world.serves("b"));
 }

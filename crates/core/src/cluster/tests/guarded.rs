@@ -1,27 +1,27 @@
 //! Tests in which the core is forced to misbehave: the guard vetoes the output, and the cluster keeps working.
 
-use super::world::{World, secs};
-use crate::group::Step;
+use super::world::{TestCluster, secs};
+use crate::group::GroupStep;
 use crate::output::Assertion;
 use crate::{ClaimState, Event, Input, JobKind, Output};
 
 #[test]
 fn a_start_against_a_living_holder_is_not_given_out() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     let now = world.now;
     let core = world.node("b").core.as_mut().unwrap();
     let epoch = core.groups[0].epochs.known;
     core.groups[0].epochs.known += 1;
-    core.groups[0].state = crate::group::State::Held(crate::group::Hold::default());
-    core.carry_out(0, Step::job(JobKind::Start));
-    assert_eq!((core.groups[0].here(), core.groups[0].epochs.known), (ClaimState::Want, epoch));
+    core.groups[0].state = crate::group::GroupState::Held(crate::group::ActiveGroup::default());
+    core.apply_step(0, GroupStep::job(JobKind::Start));
+    assert_eq!((core.groups[0].claim_state(), core.groups[0].epochs.known), (ClaimState::Want, epoch));
     core.handle(now, Input::Tick);
     let mut failed = 0;
     loop {
         match core.poll() {
             Output::SleepUntil(_) => break,
-            Output::Do(job) => panic!("{job:?}"),
-            Output::Tell(Event::AssertionFailed { rule, what }) => {
+            Output::Run(job) => panic!("{job:?}"),
+            Output::Report(Event::AssertionFailed { rule, what }) => {
                 assert_eq!(rule, Assertion::S4, "{what}");
                 failed += 1;
             }
@@ -38,15 +38,15 @@ fn a_start_against_a_living_holder_is_not_given_out() {
 
 #[test]
 fn a_message_under_a_number_of_before_is_not_sent() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     let now = world.now;
     let core = world.node("b").core.as_mut().unwrap();
-    core.voice.said.0 -= 1;
-    core.say_status();
+    core.sender.last_sequence.0 -= 1;
+    core.send_heartbeat();
     core.handle(now, Input::Tick);
     let outputs: Vec<Output> =
         std::iter::from_fn(|| Some(core.poll()).filter(|o| !matches!(o, Output::SleepUntil(_)))).collect();
-    let told = |o: &Output| matches!(o, Output::Tell(Event::AssertionFailed { rule: Assertion::S11, .. }));
+    let told = |o: &Output| matches!(o, Output::Report(Event::AssertionFailed { rule: Assertion::S11, .. }));
     assert_eq!(outputs.iter().filter(|o| told(o)).count(), 1);
-    assert!(!outputs.iter().any(|o| matches!(o, Output::Say(_))), "{outputs:?}");
+    assert!(!outputs.iter().any(|o| matches!(o, Output::Send(_))), "{outputs:?}");
 }

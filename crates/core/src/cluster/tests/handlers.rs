@@ -1,26 +1,29 @@
 //! A replication handler that requests the write grant blocks writes until the response, so it must always get one.
 
-use super::world::{World, secs};
-use crate::copies::Replica;
-use crate::right::{CopySettings, Records};
-use crate::vote::Seat;
-use crate::{Answer, Ask, AskId, Cluster, GroupId, Input, Moment, Output};
+use super::world::{TestCluster, secs};
+use crate::copies::LocalReplica;
+use crate::right::{GrantRecords, ReplicaSettings};
+use crate::vote::NodeIndex;
+use crate::{Cluster, ClusterRequest, ClusterResponse, GroupId, Input, Moment, Output, RequestId};
 
-const HANDLER: AskId = AskId(7);
+const HANDLER: RequestId = RequestId(7);
 
 /// Returns the core of a replicated group's active node, the handler's request, and the current time.
 fn holder() -> (Cluster, Input, Moment) {
-    let world = World::settled(&["a", "b"]);
-    let (mut core, settings) = (world.core("a").clone(), CopySettings { id: GroupId(1), risk: false, reports: false });
-    core.groups[0].copy = Some(Replica::new(settings, Seat(0), &Records::default(), world.now));
-    let ask = Ask::Outdate { group: core.groups[0].settings.key.clone() };
-    (core, Input::Asked { id: HANDLER, ask }, world.now)
+    let world = TestCluster::settled(&["a", "b"]);
+    let (mut core, settings) =
+        (world.core("a").clone(), ReplicaSettings { id: GroupId(1), risk: false, reports: false });
+    core.groups[0].replica = Some(LocalReplica::new(settings, NodeIndex(0), &GrantRecords::default(), world.now));
+    let ask = ClusterRequest::Outdate { group: core.groups[0].settings.key.clone() };
+    (core, Input::Requested { id: HANDLER, ask }, world.now)
 }
 
 fn refuses(core: &mut Cluster, now: Moment, input: Input) -> bool {
     core.handle(now, input);
     let outputs = std::iter::repeat_with(|| core.poll()).take_while(|output| !matches!(output, Output::SleepUntil(_)));
-    outputs.filter(|output| matches!(output, Output::Answer { id: HANDLER, answer: Answer::Refused { .. } })).count()
+    outputs
+        .filter(|output| matches!(output, Output::Answer { id: HANDLER, answer: ClusterResponse::Refused { .. } }))
+        .count()
         == 1
 }
 

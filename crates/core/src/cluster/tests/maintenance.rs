@@ -1,50 +1,52 @@
 //! Tests of maintenance: nothing moves during it, it ends by itself, and each group then runs on one node.
 
-use super::world::{KEY, World, millis, name, secs};
+use super::world::{KEY, TestCluster, millis, name, secs};
 use crate::output::GroupChange;
-use crate::{Answer, Ask, AskId, Event, GroupId, Input, Outcome, Probing, Wire};
+use crate::{
+    ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, Event, GroupId, Input, JobOutcome, RequestId,
+};
 
-fn maintain(for_s: u64) -> Ask {
-    Ask::Maintain { groups: vec![], for_ms: Some(for_s * 1000), why: "new cable".into() }
+fn maintain(for_s: u64) -> ClusterRequest {
+    ClusterRequest::Maintain { groups: vec![], for_ms: Some(for_s * 1000), why: "new cable".into() }
 }
 
 /// Switches maintenance on with a command on `node`.
-fn on(world: &mut World, node: &str, for_s: u64) {
+fn on(world: &mut TestCluster, node: &str, for_s: u64) {
     let id = world.ask(node, maintain(for_s));
     world.run(secs(1));
     match world.answer(node, id) {
-        Some(Answer::Done { said }) => assert!(said.contains("NOT taken over"), "{said}"),
+        Some(ClusterResponse::Done { said }) => assert!(said.contains("NOT taken over"), "{said}"),
         other => panic!("not confirmed: {other:?}"),
     }
 }
 
-fn refused(world: &mut World, node: &str, ask: Ask, word: &str) {
-    let id: AskId = world.ask(node, ask);
+fn refused(world: &mut TestCluster, node: &str, ask: ClusterRequest, word: &str) {
+    let id: RequestId = world.ask(node, ask);
     world.run(secs(3));
     match world.answer(node, id) {
-        Some(Answer::Refused { why }) => assert!(why.contains(word), "{why}"),
+        Some(ClusterResponse::Refused { why }) => assert!(why.contains(word), "{why}"),
         other => panic!("not refused: {other:?}"),
     }
 }
 
-fn jobs(world: &World) -> Vec<(u32, u32)> {
+fn jobs(world: &TestCluster) -> Vec<(u32, u32)> {
     world.nodes.values().map(|node| (node.starts, node.stops)).collect()
 }
 
-fn fails(world: &mut World, node: &str) {
+fn fails(world: &mut TestCluster, node: &str) {
     world.node(node).runs = false;
     world.input(node, Input::ResourceFailed { group: GroupId::of_key(KEY), why: "apache2: it ended".into() });
 }
 
 #[test]
-fn what_fails_is_told_and_left_and_at_the_end_it_is_looked_at() {
-    let mut world = World::settled(&["a", "b"]);
+fn failure_is_reported_and_recovered_only_after_maintenance() {
+    let mut world = TestCluster::settled(&["a", "b"]);
     on(&mut world, "b", 300);
     let before = jobs(&world);
     fails(&mut world, "a");
     world.run(secs(290));
     assert_eq!(jobs(&world), before);
-    assert_eq!(world.told("a", |e| matches!(e, Event::Group { change: GroupChange::LeftFailed, .. })), 1);
+    assert_eq!(world.count_events("a", |e| matches!(e, Event::Group { change: GroupChange::LeftFailed, .. })), 1);
     world.until(secs(12), "a serves again", |w| w.serves("a"));
     assert_eq!(world.nodes[&name("b")].starts, 0);
 
@@ -52,7 +54,7 @@ fn what_fails_is_told_and_left_and_at_the_end_it_is_looked_at() {
     on(&mut world, "a", 300);
     let before = jobs(&world);
     fails(&mut world, "a");
-    let left = |world: &World| {
+    let left = |world: &TestCluster| {
         let status = crate::node::report::status(world.core("a"));
         status.groups[0].left_failed.clone()
     };
@@ -67,24 +69,24 @@ fn what_fails_is_told_and_left_and_at_the_end_it_is_looked_at() {
 
 /// Without a second inspection, the group would stay down for ever.
 #[test]
-fn what_nobody_could_look_at_when_it_ended_is_looked_at_again() {
-    let mut world = World::settled(&["a", "b"]);
+fn cancelled_inspection_after_maintenance_is_repeated() {
+    let mut world = TestCluster::settled(&["a", "b"]);
     on(&mut world, "b", 300);
     fails(&mut world, "a");
-    world.ask("a", Ask::EndMaintenance);
+    world.ask("a", ClusterRequest::EndMaintenance);
     let look = world.node("a").job.take().unwrap();
-    world.input("a", Input::JobDone { id: look, group: GroupId::of_key(KEY), outcome: Outcome::Cancelled });
+    world.input("a", Input::JobDone { id: look, group: GroupId::of_key(KEY), outcome: JobOutcome::Cancelled });
     world.until(secs(11), "a serves again", |w| w.serves("a"));
 }
 
 #[test]
 fn it_is_refused_where_it_would_not_hold() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     refused(&mut world, "a", maintain(24 * 3600 + 1), "24 h");
     refused(&mut world, "a", maintain(0), "between 1 s");
-    let unknown = Ask::Maintain { groups: vec!["mysql".into()], for_ms: None, why: String::new() };
+    let unknown = ClusterRequest::Maintain { groups: vec!["mysql".into()], for_ms: None, why: String::new() };
     refused(&mut world, "a", unknown, "no group is called");
-    let long = Ask::Maintain { groups: vec![], for_ms: None, why: "a".repeat(101) };
+    let long = ClusterRequest::Maintain { groups: vec![], for_ms: None, why: "a".repeat(101) };
     refused(&mut world, "a", long, "100 bytes");
 
     // An older version ignores maintenance, and takes over.
@@ -95,13 +97,13 @@ fn it_is_refused_where_it_would_not_hold() {
     world.earlier.clear();
 
     world.boot("a");
-    world.until(secs(30), "the way home", |w| w.holders().is_empty() || w.serves("a"));
+    world.until(secs(30), "the way home", |w| w.active_nodes().is_empty() || w.serves("a"));
     refused(&mut world, "b", maintain(600), "is being started, stopped");
 }
 
 #[test]
 fn a_refusal_leaves_the_maintenance_of_before() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     on(&mut world, "a", 600);
     world.earlier.insert(name("b"));
     refused(&mut world, "a", maintain(3600), "b did not confirm");
@@ -112,24 +114,24 @@ fn a_refusal_leaves_the_maintenance_of_before() {
 /// A refused maintenance must not delay a failover until its requested end.
 #[test]
 fn a_node_that_knows_of_no_maintenance_is_taken_over_after_a_refused_one() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.earlier.insert(name("a"));
     let id = world.ask("b", maintain(600));
     world.run(secs(3));
-    assert!(matches!(world.answer("b", id), Some(Answer::Refused { .. })), "{:?}", world.answer("b", id));
+    assert!(matches!(world.answer("b", id), Some(ClusterResponse::Refused { .. })), "{:?}", world.answer("b", id));
     world.power_cut("a");
     world.until(secs(13), "b serves", |w| w.serves("b"));
 }
 
 #[test]
-fn who_did_not_hear_that_it_is_over_may_have_its_address_up_to_the_end() {
+fn peer_that_missed_the_early_end_may_keep_its_address() {
     for (probe, wire, waits) in [
-        (Probing::Off, Wire::Silent, true),
-        (Probing::On, Wire::Silent, false),
-        (Probing::On, Wire::Useless { why: "none".into() }, true),
+        (ArpProbeMode::Off, ArpProbeResult::Silent, true),
+        (ArpProbeMode::On, ArpProbeResult::Silent, false),
+        (ArpProbeMode::On, ArpProbeResult::Useless { why: "none".into() }, true),
     ] {
-        let mut world = World::settled(&["a", "b"]);
-        (world.probe, world.wire) = (probe, Some(wire));
+        let mut world = TestCluster::settled(&["a", "b"]);
+        (world.probe, world.arp_result) = (probe, Some(wire));
         world.power_cut("b");
         world.boot("b");
         world.run(secs(70));
@@ -137,12 +139,12 @@ fn who_did_not_hear_that_it_is_over_may_have_its_address_up_to_the_end() {
         world.kill("a", None);
         world.node("a").runs = false;
         world.run(secs(100));
-        world.ask("b", Ask::EndMaintenance);
+        world.ask("b", ClusterRequest::EndMaintenance);
         world.run(secs(20));
         assert_eq!(world.serves("b"), !waits, "{probe:?}");
         if waits {
             let refused = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains("may keep the service address"));
-            assert_eq!(world.told("b", refused), 1);
+            assert_eq!(world.count_events("b", refused), 1);
             world.run(secs(470));
             assert!(!world.serves("b"));
         }
@@ -153,7 +155,7 @@ fn who_did_not_hear_that_it_is_over_may_have_its_address_up_to_the_end() {
 
 #[test]
 fn a_lost_record_is_learnt_from_the_others() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     on(&mut world, "a", 900);
     world.power_cut("b");
     world.node("b").paused = None;
@@ -163,5 +165,5 @@ fn a_lost_record_is_learnt_from_the_others() {
     assert!(world.core("b").maintenance_status().is_some());
     world.power_cut("a");
     world.run(secs(300));
-    assert!(world.holders().is_empty());
+    assert!(world.active_nodes().is_empty());
 }

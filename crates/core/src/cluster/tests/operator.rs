@@ -1,29 +1,29 @@
 //! Tests of operator commands around partitions, and among nodes whose configurations differ.
 
-use super::world::{World, name, secs};
-use crate::{Answer, Ask, Event, Which};
+use super::world::{TestCluster, name, secs};
+use crate::{ClusterRequest, ClusterResponse, Event, GroupSelection};
 
 #[test]
 fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.partition("b", "a", true);
     // Heal the partition when a has declared b dead, but b has not yet done the same.
-    world.until(secs(11), "a takes b for dead", |w| w.told("a", |e| matches!(e, Event::PeerDead { .. })) == 1);
+    world.until(secs(11), "a takes b for dead", |w| w.count_events("a", |e| matches!(e, Event::PeerDead { .. })) == 1);
     world.partition("a", "b", false);
-    let returned = |w: &World| w.told("a", |e| matches!(e, Event::PeerReturned { .. })) == 1;
+    let returned = |w: &TestCluster| w.count_events("a", |e| matches!(e, Event::PeerReturned { .. })) == 1;
     world.until(secs(3), "a hears b again", returned);
     let b = &world.core("a").peers[&name("b")];
-    assert!(!b.life.proof.given);
-    let id = world.ask("a", Ask::Standby { which: Which::All });
+    assert!(!b.incarnation.proof.given);
+    let id = world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.until(secs(3), "answered", |w| w.answer("a", id).is_some());
-    assert!(matches!(world.answer("a", id), Some(Answer::Done { .. })), "{:?}", world.answer("a", id));
+    assert!(matches!(world.answer("a", id), Some(ClusterResponse::Done { .. })), "{:?}", world.answer("a", id));
 }
 
 /// Mixing the order of preference with the order of names would give a cycle (d, a, b, d), in which no node has
 /// priority.
 #[test]
 fn of_four_nodes_with_two_kinds_of_files_that_all_wish_one_goes_first() {
-    let mut world = World::new(&["a", "b", "c", "d"]);
+    let mut world = TestCluster::new(&["a", "b", "c", "d"]);
     world.files =
         Some(|me| if matches!(me, "a" | "d") { (["d", "a", "b", "c"], 1) } else { (["c", "b", "a", "d"], 2) });
     let all = ["a", "b", "c", "d"];
@@ -31,32 +31,34 @@ fn of_four_nodes_with_two_kinds_of_files_that_all_wish_one_goes_first() {
     world.until(secs(5), "somebody serves", |w| all.iter().any(|node| w.serves(node)));
     world.run(secs(10));
     for node in all {
-        world.ask(node, Ask::Takeover { which: Which::All });
+        world.ask(node, ClusterRequest::Takeover { which: GroupSelection::All });
     }
     world.run(secs(5));
-    assert_eq!(world.holders().len(), 1);
+    assert_eq!(world.active_nodes().len(), 1);
     assert_eq!(world.both, secs(0));
 }
 
 #[test]
 fn standby_is_refused_when_the_peer_does_not_hear_us() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.power_cut("b");
     world.partition("a", "b", true);
     world.cut.retain(|(from, ..)| *from == name("a"));
     world.boot("b");
-    world.until(secs(30), "a notices", |w| w.told("a", |e| matches!(e, Event::PeerDeaf { deaf: true, .. })) == 1);
-    let id = world.ask("a", Ask::Standby { which: Which::All });
+    world.until(secs(30), "a notices", |w| {
+        w.count_events("a", |e| matches!(e, Event::PeerDeaf { deaf: true, .. })) == 1
+    });
+    let id = world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     let answer = world.answer("a", id);
-    assert!(matches!(answer, Some(Answer::Refused { why }) if why.contains("firewall on b")), "{answer:?}");
+    assert!(matches!(answer, Some(ClusterResponse::Refused { why }) if why.contains("firewall on b")), "{answer:?}");
     assert!(world.serves("a"));
 }
 
 #[test]
 fn answers_call_a_group_by_its_display_name() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.node("a").core.as_mut().unwrap().groups[0].settings.label = Some("shop".into());
-    let id = world.ask("a", Ask::Standby { which: Which::All });
+    let id = world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.run(secs(3));
-    assert_eq!(world.answer("a", id), Some(&Answer::Done { said: "shop runs on b".into() }));
+    assert_eq!(world.answer("a", id), Some(&ClusterResponse::Done { said: "shop runs on b".into() }));
 }

@@ -1,17 +1,17 @@
 //! Tests of neighbour probes, for a switch port that drops all traffic but keeps its carrier.
 
-use super::world::{LINKS, World, name, secs};
-use crate::{Event, GroupCause, Probing, StopCause};
+use super::world::{LINKS, TestCluster, name, secs};
+use crate::{ArpProbeMode, Event, GroupCause, StopCause};
 
-fn world(outside: bool) -> World {
-    let mut world = World::new(&["a", "b"]);
-    (world.probe, world.outside) = (Probing::On, outside);
+fn world(outside: bool) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    (world.probe, world.outside) = (ArpProbeMode::On, outside);
     world.settle(secs(121));
     world
 }
 
 /// Drops the heartbeats on the LAN in the given directions. The serial link keeps working.
-fn lose_network(world: &mut World, directions: &[(&str, &str)]) {
+fn lose_network(world: &mut TestCluster, directions: &[(&str, &str)]) {
     for (from, to) in directions {
         world.cut.insert((name(from), name(to), LINKS[0]));
     }
@@ -19,9 +19,10 @@ fn lose_network(world: &mut World, directions: &[(&str, &str)]) {
 
 const BOTH: [(&str, &str); 2] = [("a", "b"), ("b", "a")];
 
-fn moves(world: &World) -> usize {
-    world
-        .told("a", |e| matches!(e, Event::Group { cause: Some(GroupCause::Stop { cause: StopCause::CutOff, .. }), .. }))
+fn moves(world: &TestCluster) -> usize {
+    world.count_events("a", |e| {
+        matches!(e, Event::Group { cause: Some(GroupCause::Stop { cause: StopCause::CutOff, .. }), .. })
+    })
 }
 
 #[test]

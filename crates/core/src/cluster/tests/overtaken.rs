@@ -1,27 +1,27 @@
 //! Tests of forged, reused and outdated sequence numbers, from which the nodes must recover.
 
-use super::world::{KEY, LINKS, World, millis, name, secs};
+use super::world::{KEY, LINKS, TestCluster, millis, name, secs};
 use crate::{
-    Ask, Body, Claim, ClaimState, Condition, Event, Fitness, Generation, GroupId, Input, LinkName, Message, NodeState,
-    Sequence, Which,
+    Claim, ClaimState, ClusterRequest, Event, Fitness, Generation, GroupCondition, GroupId, GroupSelection, Input,
+    LinkName, Message, MessageBody, NodeState, Sequence,
 };
 
 /// Copies the last heartbeat that `to` received from `from`, with a number `ahead` higher and optionally another claim.
-pub fn forged(world: &World, to: &str, from: &str, ahead: u64, claim: Option<(ClaimState, u64)>) -> Message {
+pub fn forged(world: &TestCluster, to: &str, from: &str, ahead: u64, claim: Option<(ClaimState, u64)>) -> Message {
     let peer = &world.core(to).peers[&name(from)];
-    let mut beat = peer.life.beat.as_deref().unwrap().clone();
+    let mut beat = peer.incarnation.beat.as_deref().unwrap().clone();
     if let Some((state, epoch)) = claim {
         let group = GroupId::of_key(KEY);
         beat.claims = vec![Claim { group, state, epoch, fitness: Fitness::Fit, to: None }];
     }
     Message {
         from: name(from),
-        uuid: peer.life.uuid,
+        uuid: peer.incarnation.uuid,
         to: None,
         to_uuid: None,
-        generation: peer.life.generation,
-        sequence: Some(Sequence(peer.life.series.last().0 + ahead)),
-        body: Body::Status {
+        generation: peer.incarnation.generation,
+        sequence: Some(Sequence(peer.incarnation.window.last().0 + ahead)),
+        body: MessageBody::Status {
             state: NodeState::Active,
             deadtime_ms: None,
             flow_control: true,
@@ -30,15 +30,15 @@ pub fn forged(world: &World, to: &str, from: &str, ahead: u64, claim: Option<(Cl
     }
 }
 
-fn hears(world: &mut World, to: &str, message: Message) {
-    world.input(to, Input::Heard { link: LinkName(LINKS[0].into()), message });
+fn hears(world: &mut TestCluster, to: &str, message: Message) {
+    world.input(to, Input::Received { link: LinkName(LINKS[0].into()), message });
 }
 
-fn each_is_told_of_the_others_future(world: &mut World, asks: bool) {
+fn each_is_told_of_the_others_future(world: &mut TestCluster, asks: bool) {
     for (to, from) in [("a", "b"), ("b", "a")] {
         let mut message = forged(world, to, from, 400, None);
         if asks {
-            message.body = Body::ReqNodes;
+            message.body = MessageBody::ReqNodes;
         }
         hears(world, to, message);
     }
@@ -46,11 +46,11 @@ fn each_is_told_of_the_others_future(world: &mut World, asks: bool) {
 
 #[test]
 fn two_that_hear_each_other_need_no_verdict_to_get_past_such_numbers() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     each_is_told_of_the_others_future(&mut world, false);
     world.run(secs(60));
     for node in ["a", "b"] {
-        assert_eq!(world.told(node, |e| matches!(e, Event::PeerDead { .. })), 0, "{node}");
+        assert_eq!(world.count_events(node, |e| matches!(e, Event::PeerDead { .. })), 0, "{node}");
     }
     assert!(world.serves("a"));
 }
@@ -59,10 +59,10 @@ fn two_that_hear_each_other_need_no_verdict_to_get_past_such_numbers() {
 #[test]
 fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again() {
     for asks in [false, true] {
-        let mut world = World::settled(&["a", "b"]);
+        let mut world = TestCluster::settled(&["a", "b"]);
         world.partition("a", "b", true);
         world.run(secs(30));
-        assert_eq!(world.holders().len(), 2, "ARP probes are off in this test");
+        assert_eq!(world.active_nodes().len(), 2, "ARP probes are off in this test");
         each_is_told_of_the_others_future(&mut world, asks);
         world.run(secs(30));
         world.partition("a", "b", false);
@@ -75,33 +75,34 @@ fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again
 fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
     // The new sequence numbers are below the earlier ones in the first case, and above them in the second.
     for (chance, life) in [(0, 102), (1 << 20, 101)] {
-        let mut world = World::settled(&["a", "b"]);
-        world.ask("b", Ask::Shutdown);
+        let mut world = TestCluster::settled(&["a", "b"]);
+        world.ask("b", ClusterRequest::Shutdown);
         world.run(secs(20));
         // The node's disk was restored from a backup.
         let b = world.node("b");
         (b.generation, b.chance) = (b.generation - 1, chance);
         world.boot("b");
         let back = |e: &Event| matches!(e, Event::PeerRestarted { .. } | Event::PeerReturned { .. });
-        world.until(secs(10), "a hears it", |w| w.told("a", back) == 1);
+        world.until(secs(10), "a hears it", |w| w.count_events("a", back) == 1);
         world.run(secs(20));
         assert!(world.serves("a"));
         let b = world.core("b");
-        assert_eq!((b.generation(), b.peers[&name("a")].life.proof.given), (Generation(life), true));
+        assert_eq!((b.generation(), b.peers[&name("a")].incarnation.proof.given), (Generation(life), true));
     }
 }
 
 /// The restarted node receives no fresh heartbeat, so it cannot learn that it has reused a generation.
 #[test]
-fn it_is_heard_before_it_has_heard_anybody() {
-    let mut world = World::settled(&["a", "b"]);
-    world.ask("b", Ask::Shutdown);
+fn reused_generation_is_accepted_over_a_one_way_link() {
+    let mut world = TestCluster::settled(&["a", "b"]);
+    world.ask("b", ClusterRequest::Shutdown);
     world.run(secs(1));
     let b = world.node("b");
     (b.generation, b.chance) = (b.generation - 1, 1 << 20);
     world.cut_from("a", "b");
     world.boot("b");
-    let back = |w: &World| w.nodes[&name("a")].core.as_ref().is_some_and(|core| core.peers[&name("b")].is_alive());
+    let back =
+        |w: &TestCluster| w.nodes[&name("a")].core.as_ref().is_some_and(|core| core.peers[&name("b")].is_alive());
     world.until(secs(5), "a hears it", back);
     assert!(world.serves("a"));
 }
@@ -109,7 +110,7 @@ fn it_is_heard_before_it_has_heard_anybody() {
 /// A higher epoch must be remembered after the incarnation that announced it has ended.
 #[test]
 fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.power_cut("a");
     world.until(secs(15), "b serves", |w| w.serves("b"));
     world.boot("a");
@@ -131,8 +132,8 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
 /// The peer releases the group, restarts and takes it again, all before this node can start it.
 #[test]
 fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
-    let mut world = World::settled(&["a", "b"]);
-    world.ask("a", Ask::Standby { which: Which::All });
+    let mut world = TestCluster::settled(&["a", "b"]);
+    world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.until(secs(2), "a has released it", |w| w.here("a") == ClaimState::Idle);
     world.cut.extend(LINKS.map(|link| (name("b"), name("a"), link)));
     world.input("b", Input::HandsDown);
@@ -140,7 +141,7 @@ fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
     let mut newer = forged(&world, "b", "a", 0, Some((ClaimState::Running, 99)));
     newer.generation = newer.generation.map(|life| Generation(life.0 + 1));
     hears(&mut world, "b", newer);
-    world.input("b", Input::HandsUp { found: vec![(GroupId::of_key(KEY), Condition::Stopped)] });
+    world.input("b", Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Stopped)] });
     assert_eq!(world.here("b"), ClaimState::Want);
     // The previous incarnation keeps sending, which shows that the newer one was forged.
     world.until(secs(2), "b starts", |w| w.here("b").is_held());
@@ -150,11 +151,11 @@ fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
 #[test]
 fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() {
     for hears_us in [true, false] {
-        let mut world = World::settled(&["a", "b"]);
+        let mut world = TestCluster::settled(&["a", "b"]);
         world.partition("a", "b", true);
         world.run(secs(if hears_us { 1 } else { 9 }));
         let mut word = forged(&world, "b", "a", 1, Some((ClaimState::Idle, 9)));
-        let Body::Status { beat: Some(beat), .. } = &mut word.body else { panic!("no beat") };
+        let MessageBody::Status { beat: Some(beat), .. } = &mut word.body else { panic!("no beat") };
         std::sync::Arc::make_mut(beat).claims[0].to = Some(name("b"));
         hears(&mut world, "b", word);
         assert_eq!(world.here("b").is_held(), hears_us);
@@ -165,11 +166,11 @@ fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() 
 /// nodes start the group.
 #[test]
 fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
-    let mut world = World::settled(&["a", "b"]);
-    let named = |w: &World| w.core("b").beat().hears[0].sequence;
+    let mut world = TestCluster::settled(&["a", "b"]);
+    let named = |w: &TestCluster| w.core("b").beat().acks[0].sequence;
     let before = named(&world);
     let mut question = forged(&world, "b", "a", 2, None);
-    question.body = Body::ReqNodes;
+    question.body = MessageBody::ReqNodes;
     hears(&mut world, "b", question);
     assert_eq!(named(&world), before);
     let mut wish = forged(&world, "b", "a", 0, None);
@@ -182,17 +183,17 @@ fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
 /// acknowledged. The peer has only seen the earlier release, so both nodes could start the group.
 #[test]
 fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.earlier.insert(name("b"));
     world.beatless = Some(LINKS[0]);
     let serial = (name("b"), name("a"), LINKS[1]);
     world.cut.insert(serial.clone());
     world.run(millis(2500));
-    world.ask("a", Ask::Standby { which: Which::All });
+    world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.run(millis(80));
     world.cut.remove(&serial);
     world.run(millis(60));
-    world.ask("a", Ask::Takeover { which: Which::All });
+    world.ask("a", ClusterRequest::Takeover { which: GroupSelection::All });
     world.run(secs(10));
     assert_eq!((world.both, world.serves("a")), (secs(0), true));
 }
@@ -200,13 +201,13 @@ fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
 /// The start fails on b, and a takes the group back. A delayed heartbeat with the old release must not start it on b
 /// again.
 #[test]
-fn what_was_released_is_taken_once() {
-    let mut world = World::settled(&["a", "b"]);
+fn release_allows_only_one_start() {
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.beatless = Some(LINKS[0]);
     world.node("b").broken = true;
     let serial = (name("b"), name("a"), LINKS[1]);
     world.cut.insert(serial.clone());
-    world.ask("a", Ask::Standby { which: Which::All });
+    world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.run(secs(2));
     world.cut.remove(&serial);
     world.run(millis(110));

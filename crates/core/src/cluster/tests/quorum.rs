@@ -1,29 +1,29 @@
 //! Tests of two readiness checks that random runs do not cover: a quorum that is not established yet, and the limit on
 //! repeated fencing.
 
-use super::world::{World, name, secs};
-use crate::readiness::Health;
-use crate::{Third, ThirdVoice};
+use super::world::{TestCluster, name, secs};
+use crate::readiness::SafeguardHealth;
+use crate::{QuorumSettings, ThirdVoter};
 
 #[test]
 fn a_witness_that_has_not_answered_yet_is_neither_healthy_nor_failed() {
-    let mut world = World::new(&["a", "b"]);
+    let mut world = TestCluster::new(&["a", "b"]);
     world.boot("a");
     let mut core = world.core("a").clone();
-    core.settings.third = Some(Third { voice: ThirdVoice::Machine(name("pi")), digest: 7, extended: true });
+    core.settings.third = Some(QuorumSettings { voter: ThirdVoter::Daemon(name("pi")), digest: 7, extended: true });
     let check = core.quorum_check().unwrap();
-    assert_eq!((check.result, check.age_ms), (Health::Unknown, None));
+    assert_eq!((check.result, check.age_ms), (SafeguardHealth::Unknown, None));
 }
 
 #[test]
 fn a_peer_that_was_just_fenced_fails_a_check_until_the_limit_is_reset() {
-    let mut world = World::new(&["a", "b"]);
+    let mut world = TestCluster::new(&["a", "b"]);
     world.boot("a");
     world.boot("b");
     world.run(secs(5));
     let mut core = world.core("a").clone();
     core.peers.get_mut(&name("b")).unwrap().fencing.shot = Some(core.clock.now);
-    assert_eq!(core.fence_limit_checks().map(|check| check.result).collect::<Vec<_>>(), [Health::Failed]);
+    assert_eq!(core.fence_limit_checks().map(|check| check.result).collect::<Vec<_>>(), [SafeguardHealth::Failed]);
     assert_eq!(core.reset_fence_limits(), 1);
     assert_eq!(core.fence_limit_checks().count(), 0);
 }

@@ -1,12 +1,12 @@
 //! Tests of ping nodes: only a lasting difference moves a group, and the group does not flap.
 
-use super::world::{World, millis, name, ping, secs};
+use super::world::{TestCluster, millis, name, ping, secs};
 use crate::{Event, Failback, GroupCause, Input, StopCause, Timing};
 use std::time::Duration;
 
-fn world(failback: Failback, pings: u8) -> World {
+fn world(failback: Failback, pings: u8) -> TestCluster {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, failback);
+    let mut world = TestCluster::with(&["a", "b"], timing, failback);
     world.pings = pings;
     world.boot("a");
     world.boot("b");
@@ -16,7 +16,7 @@ fn world(failback: Failback, pings: u8) -> World {
 }
 
 /// Advances the time, and delivers a reply from each reachable ping node once per keepalive.
-fn pinging(world: &mut World, span: Duration) {
+fn pinging(world: &mut TestCluster, span: Duration) {
     let end = world.now + span;
     while world.now < end {
         for node in ["a", "b"] {
@@ -31,7 +31,7 @@ fn pinging(world: &mut World, span: Duration) {
     }
 }
 
-fn lose(world: &mut World, node: &str, number: u8, lost: bool) {
+fn lose(world: &mut TestCluster, node: &str, number: u8, lost: bool) {
     let key = (name(node), number);
     if lost {
         world.unanswered.insert(key)
@@ -40,15 +40,15 @@ fn lose(world: &mut World, node: &str, number: u8, lost: bool) {
     };
 }
 
-fn moves(world: &World) -> u32 {
+fn moves(world: &TestCluster) -> u32 {
     world.nodes.values().map(|n| n.starts).sum()
 }
 
-fn gives(world: &World, text: &str) -> usize {
+fn gives(world: &TestCluster, text: &str) -> usize {
     let gives = |e: &Event| {
         matches!(e, Event::Group { cause: Some(GroupCause::Stop { cause: StopCause::FewerPings, .. }), .. })
     };
-    world.told(text, gives)
+    world.count_events(text, gives)
 }
 
 #[test]
@@ -76,18 +76,18 @@ fn a_stall_of_ours_says_nothing_of_ping_nodes() {
     world.run(secs(6));
     pinging(&mut world, secs(60));
     let dead = |e: &Event| matches!(e, Event::PingDead { .. });
-    assert_eq!((world.told("a", dead), moves(&world)), (0, 1));
+    assert_eq!((world.count_events("a", dead), moves(&world)), (0, 1));
 }
 
 #[test]
-fn neither_do_many_short_ones() {
+fn short_stalls_do_not_make_ping_nodes_dead() {
     let mut world = world(Failback::On, 1);
     for _ in 0..8 {
         world.run(secs(2));
         world.input("a", Input::Stalled { for_ms: 1500 });
     }
     let dead = |e: &Event| matches!(e, Event::PingDead { .. });
-    assert_eq!((world.told("a", dead), world.told("b", dead)), (0, 1), "b ran all the time");
+    assert_eq!((world.count_events("a", dead), world.count_events("b", dead)), (0, 1), "b ran all the time");
 }
 
 #[test]
@@ -104,12 +104,12 @@ fn before_ping_nodes_had_the_time_to_answer_nothing_is_known_of_them() {
 
 /// A ping node dies. One node notices that a keepalive before the other, and then both stall.
 #[test]
-fn a_difference_from_before_a_stall_must_last_anew() {
+fn stall_restarts_the_timer_of_a_ping_difference() {
     let mut world = world(Failback::On, 1);
     lose(&mut world, "a", 0, true);
     pinging(&mut world, secs(2));
     lose(&mut world, "b", 0, true);
-    let dead = |w: &World, node| w.told(node, |e| matches!(e, Event::PingDead { .. })) == 1;
+    let dead = |w: &TestCluster, node| w.count_events(node, |e| matches!(e, Event::PingDead { .. })) == 1;
     while !dead(&world, "a") {
         pinging(&mut world, millis(100));
     }

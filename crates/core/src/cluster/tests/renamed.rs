@@ -1,13 +1,13 @@
 //! Tests in which a group is renamed in the haresources of one node only. Its addresses must not come up twice.
 
-use super::world::{World, millis, name, secs};
+use super::world::{TestCluster, millis, name, secs};
 use crate::output::GroupChange;
-use crate::{Ask, Event, Failback, Probing, Timing, Which};
+use crate::{ArpProbeMode, ClusterRequest, Event, Failback, GroupSelection, Timing};
 
 /// Returns a cluster whose active node a has restarted with a different key for the group.
-fn renamed(probe: Probing, nodes: &[&str]) -> World {
+fn renamed(probe: ArpProbeMode, nodes: &[&str]) -> TestCluster {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();
-    let mut world = World::with(nodes, timing, Failback::On);
+    let mut world = TestCluster::with(nodes, timing, Failback::On);
     world.probe = probe;
     nodes.iter().for_each(|node| world.boot(node));
     world.until(secs(2), "a serves", |w| w.serves("a"));
@@ -20,18 +20,20 @@ fn renamed(probe: Probing, nodes: &[&str]) -> World {
     world
 }
 
-fn refused(world: &World, node: &str, word: &str) -> usize {
+fn refused(world: &TestCluster, node: &str, word: &str) -> usize {
     let refusal = |e: &Event| matches!(e, Event::Group { change: GroupChange::Refused, why, .. } if why.contains(word));
-    world.told(node, refusal)
+    world.count_events(node, refusal)
 }
 
 #[test]
 fn what_a_living_node_has_under_another_name_is_not_taken() {
-    for (probe, word) in [(Probing::On, "answers for 192.0.2.36"), (Probing::Off, "not in this node's haresources")] {
+    for (probe, word) in
+        [(ArpProbeMode::On, "answers for 192.0.2.36"), (ArpProbeMode::Off, "not in this node's haresources")]
+    {
         for nodes in [&["a", "b"][..], &["a", "b", "c"]] {
             let mut world = renamed(probe, nodes);
             world.run(secs(300));
-            assert_eq!((world.holders(), world.both), (vec!["a"], millis(0)), "{probe:?}");
+            assert_eq!((world.active_nodes(), world.both), (vec!["a"], millis(0)), "{probe:?}");
             assert!(refused(&world, "b", word) > 0, "{probe:?}: {:?}", world.nodes[&name("b")].events);
         }
     }
@@ -39,7 +41,7 @@ fn what_a_living_node_has_under_another_name_is_not_taken() {
 
 #[test]
 fn it_is_taken_when_that_node_dies() {
-    for probe in [Probing::On, Probing::Off] {
+    for probe in [ArpProbeMode::On, ArpProbeMode::Off] {
         let mut world = renamed(probe, &["a", "b"]);
         world.run(secs(30));
         world.power_cut("a");
@@ -48,25 +50,31 @@ fn it_is_taken_when_that_node_dies() {
 }
 
 #[test]
-fn a_person_decides_where_the_wire_cannot() {
-    for probe in [Probing::On, Probing::Off] {
+fn operator_can_force_a_takeover_only_without_arp_probes() {
+    for probe in [ArpProbeMode::On, ArpProbeMode::Off] {
         let mut world = renamed(probe, &["a", "b"]);
         world.run(secs(30));
-        world.ask("b", Ask::Takeover { which: Which::All });
+        world.ask("b", ClusterRequest::Takeover { which: GroupSelection::All });
         world.run(secs(13));
         let b = &world.nodes[&name("b")];
-        assert_eq!(world.holders().contains(&"b"), probe == Probing::Off, "{probe:?}: {:?} {:?}", b.answers, b.events);
+        assert_eq!(
+            world.active_nodes().contains(&"b"),
+            probe == ArpProbeMode::Off,
+            "{probe:?}: {:?} {:?}",
+            b.answers,
+            b.events
+        );
     }
 }
 
 #[test]
 fn both_files_alike_again_nothing_has_moved() {
-    let mut world = renamed(Probing::On, &["a", "b"]);
+    let mut world = renamed(ArpProbeMode::On, &["a", "b"]);
     world.run(secs(30));
     world.renamed.insert(name("b"));
     world.kill("b", Some(8));
     world.run(secs(1));
     world.boot("b");
     world.run(secs(60));
-    assert_eq!((world.holders(), world.both, world.nodes[&name("a")].starts), (vec!["a"], millis(0), 1));
+    assert_eq!((world.active_nodes(), world.both, world.nodes[&name("a")].starts), (vec!["a"], millis(0), 1));
 }

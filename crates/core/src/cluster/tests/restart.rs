@@ -1,60 +1,67 @@
 //! Tests of a planned daemon restart: the peers wait, and take over only if the daemon does not come back in time.
 
-use super::world::{KEY, World, millis, name, secs};
-use crate::{Answer, Ask, AskId, Body, Event, GroupId, Input, LinkName, Message, Probing, Sequence};
+use super::world::{KEY, TestCluster, millis, name, secs};
+use crate::{
+    ArpProbeMode, ClusterRequest, ClusterResponse, Event, GroupId, Input, LinkName, Message, MessageBody, RequestId,
+    Sequence,
+};
 use std::sync::Arc;
 
 /// Returns a pair without ARP probes, so that only the restart announcement keeps b from taking over.
-fn world() -> World {
-    world_with(Probing::Off)
+fn world() -> TestCluster {
+    world_with(ArpProbeMode::Off)
 }
 
-fn world_with(probe: Probing) -> World {
-    let mut world = World::new(&["a", "b"]);
+fn world_with(probe: ArpProbeMode) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
     world.probe = probe;
     world.settle(secs(30));
     world
 }
 
-fn restart(world: &mut World, within: Option<u64>) -> AskId {
-    world.ask("a", Ask::Restart { within_ms: within.map(|s| s * 1000) })
+fn restart(world: &mut TestCluster, within: Option<u64>) -> RequestId {
+    world.ask("a", ClusterRequest::Restart { within_ms: within.map(|s| s * 1000) })
 }
 
-fn has_ended(world: &World) -> bool {
+fn has_ended(world: &TestCluster) -> bool {
     world.nodes[&name("a")].core.is_none()
 }
 
-fn refused(world: &mut World, id: AskId, word: &str) {
+fn refused(world: &mut TestCluster, id: RequestId, word: &str) {
     world.run(secs(3));
     match world.answer("a", id) {
-        Some(Answer::Refused { why }) => assert!(why.contains(word), "{why}"),
+        Some(ClusterResponse::Refused { why }) => assert!(why.contains(word), "{why}"),
         other => panic!("not refused: {other:?}"),
     }
     assert!(!has_ended(world));
 }
 
-fn restarting(world: &World, back: bool) -> usize {
-    world.told("b", |e| matches!(e, Event::PeerRestarting { within_ms, .. } if within_ms.is_none() == back))
+fn restarting(world: &TestCluster, back: bool) -> usize {
+    world.count_events("b", |e| matches!(e, Event::PeerRestarting { within_ms, .. } if within_ms.is_none() == back))
 }
 
 /// Builds a heartbeat of a that announces a restart.
-fn word(world: &World, within_ms: u32, number: u64) -> Message {
+fn restart_announcement(world: &TestCluster, within_ms: u32, number: u64) -> Message {
     let core = world.core("a");
     let mut beat = core.beat();
     (beat.version, beat.back_within_ms) = (3, Some(within_ms));
-    let body =
-        Body::Status { state: core.life.state, deadtime_ms: None, flow_control: true, beat: Some(Arc::new(beat)) };
+    let body = MessageBody::Status {
+        state: core.incarnation.state,
+        deadtime_ms: None,
+        flow_control: true,
+        beat: Some(Arc::new(beat)),
+    };
     core.message(None, Some(Sequence(core.newest_beat().0 + number)), body)
 }
 
-fn heard(world: &mut World, message: Message) {
-    world.input("b", Input::Heard { link: LinkName("eth0".into()), message });
+fn heard(world: &mut TestCluster, message: Message) {
+    world.input("b", Input::Received { link: LinkName("eth0".into()), message });
 }
 
 #[test]
 fn whatever_is_said_nobody_is_waited_for_longer_than_a_minute() {
     let mut world = world();
-    let message = word(&world, u32::MAX, 1);
+    let message = restart_announcement(&world, u32::MAX, 1);
     heard(&mut world, message);
     assert_eq!(restarting(&world, false), 1);
     world.power_cut("a");
@@ -64,9 +71,9 @@ fn whatever_is_said_nobody_is_waited_for_longer_than_a_minute() {
 
 /// A restart announcement is replayed to a node that has just started.
 #[test]
-fn who_has_not_shown_that_it_hears_us_is_not_waited_for() {
+fn replayed_restart_announcement_is_ignored() {
     let mut world = world();
-    let recorded = [1, 2, 3].map(|number| word(&world, 60_000, number));
+    let recorded = [1, 2, 3].map(|number| restart_announcement(&world, 60_000, number));
     world.power_cut("a");
     world.power_cut("b");
     world.node("b").peers.clear();
@@ -80,11 +87,11 @@ fn who_has_not_shown_that_it_hears_us_is_not_waited_for() {
 }
 
 #[test]
-fn an_earlier_word_that_comes_late_is_no_word() {
+fn outdated_restart_announcement_is_ignored() {
     let mut world = world();
-    let (late, newer) = (word(&world, 60_000, 1), word(&world, 0, 2));
+    let (late, newer) = (restart_announcement(&world, 60_000, 1), restart_announcement(&world, 0, 2));
     let mut newer = newer;
-    if let Body::Status { beat: Some(beat), .. } = &mut newer.body {
+    if let MessageBody::Status { beat: Some(beat), .. } = &mut newer.body {
         Arc::make_mut(beat).back_within_ms = None;
     }
     heard(&mut world, newer);
@@ -111,12 +118,14 @@ fn what_is_under_way_and_what_is_too_long_is_refused() {
     }
     let id = restart(&mut world, None);
     let second = restart(&mut world, None);
-    assert!(matches!(world.answer("a", second), Some(Answer::Refused { why }) if why.contains("already in progress")));
+    assert!(
+        matches!(world.answer("a", second), Some(ClusterResponse::Refused { why }) if why.contains("already in progress"))
+    );
     assert!(world.answer("a", id).is_none());
     // A resource fails before b has confirmed the restart.
     world.input("a", Input::ResourceFailed { group: GroupId::of_key(KEY), why: "apache2 has ended".into() });
     refused(&mut world, id, "is being started, stopped");
-    world.ask("a", Ask::Shutdown);
+    world.ask("a", ClusterRequest::Shutdown);
     let id = restart(&mut world, None);
-    assert!(matches!(world.answer("a", id), Some(Answer::Refused { why }) if why.contains("shutting down")));
+    assert!(matches!(world.answer("a", id), Some(ClusterResponse::Refused { why }) if why.contains("shutting down")));
 }

@@ -1,23 +1,23 @@
 //! Tests of failing services: local restarts, then failover, then retries with growing delays.
 
 use super::overtaken::forged;
-use super::world::{KEY, LINKS, World, millis, name, secs};
+use super::world::{KEY, LINKS, TestCluster, millis, name, secs};
 use crate::output::GroupChange;
-use crate::{ClaimState, Event, GroupId, Input, JobId, LinkName, Moment, Outcome};
+use crate::{ClaimState, Event, GroupId, Input, JobId, JobOutcome, LinkName, Moment};
 use std::time::Duration;
 
 const WHY: &str = "apache2: its main process has ended";
 
-fn fails(world: &mut World, node: &str) {
+fn fails(world: &mut TestCluster, node: &str) {
     world.input(node, Input::ResourceFailed { group: GroupId::of_key(KEY), why: WHY.into() });
 }
 
-fn changes(world: &World, node: &str, wanted: GroupChange) -> usize {
-    world.told(node, |e| matches!(e, Event::Group { change, .. } if *change == wanted))
+fn changes(world: &TestCluster, node: &str, wanted: GroupChange) -> usize {
+    world.count_events(node, |e| matches!(e, Event::Group { change, .. } if *change == wanted))
 }
 
 /// Fails the service after each restart, until the node gives the group up.
-fn dies_as_long_as_it_runs_on(world: &mut World, node: &str) {
+fn dies_as_long_as_it_runs_on(world: &mut TestCluster, node: &str) {
     for _ in 0..20 {
         if world.here(node) == ClaimState::Running {
             fails(world, node);
@@ -30,7 +30,7 @@ fn dies_as_long_as_it_runs_on(world: &mut World, node: &str) {
     panic!("it is restarted for ever");
 }
 
-fn whys(world: &World, node: &str, wanted: GroupChange) -> Vec<(Moment, String)> {
+fn whys(world: &TestCluster, node: &str, wanted: GroupChange) -> Vec<(Moment, String)> {
     let told = world.nodes[&name(node)].events.iter();
     let of = |(at, event): &(Moment, Event)| match event {
         Event::Group { change, why, .. } if *change == wanted => Some((*at, why.clone())),
@@ -41,7 +41,7 @@ fn whys(world: &World, node: &str, wanted: GroupChange) -> Vec<(Moment, String)>
 
 #[test]
 fn a_service_that_dies_is_started_again_where_it_is() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     fails(&mut world, "a");
     assert_eq!(world.here("a"), ClaimState::Starting);
     // A failure reported during the restart causes no second restart.
@@ -56,7 +56,12 @@ fn a_service_that_dies_is_started_again_where_it_is() {
 }
 
 /// Fails the service on any node after it has run for `ran`. Returns the times of the failures.
-fn fails_wherever_it_runs(world: &mut World, nodes: &[&'static str], ran: Duration, span: Duration) -> Vec<Moment> {
+fn fails_wherever_it_runs(
+    world: &mut TestCluster,
+    nodes: &[&'static str],
+    ran: Duration,
+    span: Duration,
+) -> Vec<Moment> {
     let mut failed = Vec::new();
     let end = world.now + span;
     while world.now < end {
@@ -74,7 +79,7 @@ fn fails_wherever_it_runs(world: &mut World, nodes: &[&'static str], ran: Durati
 
 #[test]
 fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_ten_seconds() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     let failed = fails_wherever_it_runs(&mut world, &["a", "b"], millis(100), secs(3600));
     let pauses: Vec<Duration> = failed.windows(2).map(|two| two[1].since(two[0])).collect();
     assert!(pauses.iter().all(|pause| *pause <= secs(10) + millis(300)), "{pauses:?}");
@@ -93,14 +98,14 @@ fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_t
 /// The peer's last accepted claim says that the group failed there too, but a newer heartbeat is still deferred.
 #[test]
 fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_yet() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     dies_as_long_as_it_runs_on(&mut world, "a");
     world.until(secs(1), "b serves", |w| w.serves("b"));
     world.run(secs(2));
     let message = forged(&world, "b", "a", 501, Some((ClaimState::Running, 9)));
     world.power_cut("a");
     dies_as_long_as_it_runs_on(&mut world, "b");
-    world.input("b", Input::Heard { link: LinkName(LINKS[0].into()), message });
+    world.input("b", Input::Received { link: LinkName(LINKS[0].into()), message });
     world.run(secs(5));
     assert!(world.core("b").peers[&name("a")].candidate.is_some());
     assert_eq!(changes(&world, "b", GroupChange::Retried), 0);
@@ -108,7 +113,7 @@ fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_
 
 #[test]
 fn a_failure_of_what_does_not_run_here_changes_nothing() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     fails(&mut world, "b");
     world.input("a", Input::ResourceFailed { group: GroupId(1), why: WHY.into() });
     world.run(secs(60));
@@ -119,12 +124,12 @@ fn a_failure_of_what_does_not_run_here_changes_nothing() {
 /// A cancelled start may have started some of the resources.
 #[test]
 fn what_a_start_that_was_given_up_has_left_is_stopped_before_anybody_else_starts_it() {
-    let mut world = World::new(&["a", "b"]);
+    let mut world = TestCluster::new(&["a", "b"]);
     world.boot("a");
     world.boot("b");
     world.until(secs(2), "a starts", |w| w.here("a") == ClaimState::Starting);
     let stops = world.nodes[&name("a")].stops;
-    world.input("a", Input::JobDone { id: JobId(0), group: GroupId::of_key(KEY), outcome: Outcome::Cancelled });
+    world.input("a", Input::JobDone { id: JobId(0), group: GroupId::of_key(KEY), outcome: JobOutcome::Cancelled });
     assert_eq!(world.here("a"), ClaimState::Stopping);
     world.run(secs(5));
     assert_eq!((world.nodes[&name("a")].stops - stops, world.both), (1, secs(0)));
@@ -132,7 +137,7 @@ fn what_a_start_that_was_given_up_has_left_is_stopped_before_anybody_else_starts
 
 #[test]
 fn a_refusing_port_moves_the_group_only_to_a_node_that_can_take_it() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     for node in ["a", "b"] {
         world.input(node, Input::PortRefused { group: GroupId::of_key(KEY), why: "port 80 refuses".into() });
         world.run(secs(3));

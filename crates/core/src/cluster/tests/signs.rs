@@ -1,58 +1,60 @@
 //! Tests of the signs that speed up failure detection: a closed port, a lost carrier and an expired address. None is
 //! enough by itself.
 
-use super::world::{LINKS, World, millis, name, secs};
-use crate::status::{Named, NodeStatus, Verdict};
-use crate::{Event, Failback, FastDead, Input, LinkName, Observed, Probing, Pulse, Timing, Wire};
+use super::world::{LINKS, TestCluster, millis, name, secs};
+use crate::status::{NodeStatus, PeerProblem, TimeoutReason};
+use crate::{
+    ArpProbeMode, ArpProbeResult, Event, Failback, FastDead, HostCheckResult, Input, LinkName, ObservedGaps, Timing,
+};
 use std::time::Duration;
 
 /// Returns a pair with the tutorial's timers and no gap statistics, so that only a definite sign can shorten the
 /// timeout.
-fn world() -> World {
+fn world() -> TestCluster {
     with_clients_on("eth0")
 }
 
 /// Returns a pair with its service address on `interface`. Any other interface is a direct cable between the nodes.
-fn with_clients_on(interface: &'static str) -> World {
-    let mut world = World::new(&["a", "b"]);
-    (world.probe, world.service) = (Probing::On, interface);
+fn with_clients_on(interface: &'static str) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    (world.probe, world.service) = (ArpProbeMode::On, interface);
     world.settle(secs(120));
     world
 }
 
 /// Makes the host of a report its heartbeat port as closed, for `span`.
-fn refuse(world: &mut World, span: Duration) {
+fn refuse(world: &mut TestCluster, span: Duration) {
     for _ in 0..span.as_millis() / 20 {
         world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
         world.run(millis(20));
     }
 }
 
-fn seen(world: &mut World) -> NodeStatus {
+fn seen(world: &mut TestCluster) -> NodeStatus {
     let status = world.status("b");
     status.nodes.iter().find(|n| !n.me).unwrap().clone()
 }
 
-fn deaths(world: &World) -> usize {
-    world.told("b", |e| matches!(e, Event::PeerDead { .. }))
+fn deaths(world: &TestCluster) -> usize {
+    world.count_events("b", |e| matches!(e, Event::PeerDead { .. }))
 }
 
 #[test]
-fn whose_machine_refuses_beats_and_has_no_address_is_dead_at_once() {
+fn peer_with_a_closed_port_and_no_address_is_dead_early() {
     let mut world = world();
     world.power_cut("a");
     refuse(&mut world, millis(3500));
     assert!(world.serves("b"), "deadtime is 10 s");
-    assert!(seen(&mut world).named.contains(&Named::NoDaemon));
+    assert!(seen(&mut world).problems.contains(&PeerProblem::NoDaemon));
     world.run(secs(10));
-    assert!(!seen(&mut world).named.contains(&Named::NoDaemon), "nothing refuses any more");
+    assert!(!seen(&mut world).problems.contains(&PeerProblem::NoDaemon), "nothing refuses any more");
     assert_eq!(world.both, secs(0));
 }
 
 #[test]
 fn one_refusal_a_second_is_enough_to_be_named_beside_fast_beats() {
     let timing = Timing::new(millis(200), secs(1), secs(2), secs(4)).unwrap();
-    let mut world = World::with(&["a", "b"], timing, Failback::On);
+    let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
     world.boot("a");
     world.boot("b");
     world.until(secs(2), "a serves", |w| w.serves("a"));
@@ -61,7 +63,7 @@ fn one_refusal_a_second_is_enough_to_be_named_beside_fast_beats() {
     for _ in 0..3 {
         world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
         world.run(millis(990));
-        assert!(seen(&mut world).named.contains(&Named::NoDaemon));
+        assert!(seen(&mut world).problems.contains(&PeerProblem::NoDaemon));
     }
 }
 
@@ -70,8 +72,11 @@ fn a_closed_port_alone_decides_nothing() {
     let mut world = world();
     refuse(&mut world, secs(20));
     assert_eq!(deaths(&world), 0, "it is heard");
-    world.wire =
-        Some(Wire::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0a".into(), serves: Some(true) });
+    world.arp_result = Some(ArpProbeResult::Answered {
+        address: "192.0.2.36".into(),
+        by: "02:00:00:00:00:0a".into(),
+        serves: Some(true),
+    });
     world.kill("a", None);
     refuse(&mut world, secs(7));
     assert_eq!(deaths(&world), 0, "its daemon is gone, its address is not");
@@ -85,25 +90,25 @@ fn a_cable_that_goes_dead_with_the_peer_still_counts_as_one_of_two() {
     let mut world = with_clients_on("eth1");
     world.input(
         "b",
-        Input::Gaps { node: name("a"), observed: Observed { worst_ms: 2050, for_s: 24 * 3600, pulse_ms: 0 } },
+        Input::Gaps { node: name("a"), observed: ObservedGaps { worst_ms: 2050, for_s: 24 * 3600, probe_gap_ms: 0 } },
     );
-    assert_eq!(seen(&mut world).silence.unwrap().verdict, Verdict::Early);
+    assert_eq!(seen(&mut world).silence.unwrap().verdict, TimeoutReason::Early);
     world.power_cut("a");
     world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
-    assert_eq!(seen(&mut world).silence.unwrap().verdict, Verdict::Early);
+    assert_eq!(seen(&mut world).silence.unwrap().verdict, TimeoutReason::Early);
 }
 
 #[test]
-fn whoever_was_heard_on_a_cable_without_carrier_is_asked_at_once() {
+fn carrier_loss_on_a_direct_cable_triggers_liveness_requests() {
     // Carrier loss on the service network causes no requests, because the remaining link must carry the release.
     for (interface, asks) in [("eth1", true), ("eth0", false)] {
         let mut world = with_clients_on(interface);
         world.power_cut("a");
-        let before = world.said("b").len();
+        let before = world.send_times("b").len();
         world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
         world.run(millis(150));
         // One message is the heartbeat for the carrier change. The rest are liveness requests.
-        let said = world.said("b").len() - before;
+        let said = world.send_times("b").len() - before;
         assert_eq!(said > 4, asks, "{interface}: {said}");
     }
 }
@@ -147,8 +152,8 @@ fn a_refusal_from_before_the_last_beat_says_nothing() {
 
 #[test]
 fn of_two_networks_both_have_to_refuse() {
-    let mut world = World::new(&["a", "b"]);
-    (world.probe, world.links) = (Probing::On, ["eth0", "eth1"]);
+    let mut world = TestCluster::new(&["a", "b"]);
+    (world.probe, world.links) = (ArpProbeMode::On, ["eth0", "eth1"]);
     world.boot("a");
     world.boot("b");
     world.run(secs(120));
@@ -160,21 +165,21 @@ fn of_two_networks_both_have_to_refuse() {
 #[test]
 fn a_cable_that_flaps_has_a_living_peer_asked_once_a_keepalive() {
     let mut world = with_clients_on("eth1");
-    let before = world.said("b").len();
+    let before = world.send_times("b").len();
     for turn in 0..1000 {
         world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: turn % 2 == 1 });
         world.run(millis(10));
     }
     // Each of the 1,000 changes causes one heartbeat. The rest are liveness requests.
-    let asked = world.said("b").len() - before - 1000;
+    let asked = world.send_times("b").len() - before - 1000;
     assert!(asked < 40, "{asked} questions in 10 s");
 }
 
 /// Returns how long b takes to declare the hung daemon of a dead. Addresses expire after one second in this test.
-fn hangs(change: impl FnOnce(&mut World)) -> Duration {
+fn hangs(change: impl FnOnce(&mut TestCluster)) -> Duration {
     let mut world =
-        World::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);
-    (world.probe, world.pulse) = (Probing::On, Pulse::Beats);
+        TestCluster::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);
+    (world.probe, world.host_check) = (ArpProbeMode::On, HostCheckResult::Beats);
     change(&mut world);
     world.settle(secs(5));
     world.stop_process("a", secs(10));
@@ -189,12 +194,13 @@ fn a_daemon_that_hangs_is_replaced_as_soon_as_its_machine_has_no_address_any_mor
 
 #[test]
 fn a_daemon_that_hangs_has_its_deadtime_where_somebody_may_be_served_or_two_would_destroy_data() {
-    let answered = Wire::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:01".into(), serves: None };
-    type Change = Box<dyn FnOnce(&mut World)>;
+    let answered =
+        ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:01".into(), serves: None };
+    type Change = Box<dyn FnOnce(&mut TestCluster)>;
     let cases: [(&str, Change); 5] = [
-        ("its machine is not there", Box::new(|w| w.pulse = Pulse::None { witnessed: true })),
-        ("nobody can be asked", Box::new(|w| w.pulse = Pulse::Unknown)),
-        ("its address answers", Box::new(|w| w.wire = Some(answered))),
+        ("its machine is not there", Box::new(|w| w.host_check = HostCheckResult::None { witnessed: true })),
+        ("nobody can be asked", Box::new(|w| w.host_check = HostCheckResult::Unknown)),
+        ("its address answers", Box::new(|w| w.arp_result = Some(answered))),
         ("it has a disk", Box::new(|w| w.once = true)),
         ("the files say so", Box::new(|w| w.timing = w.timing.with_fastdead(FastDead::AtLeast(millis(1750))))),
     ];

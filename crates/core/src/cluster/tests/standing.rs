@@ -1,34 +1,34 @@
 //! Tests of a peer whose frames are rejected, or that does not receive ours. It is reported, and presumed to be alive.
 
-use super::world::{LINKS, World, millis, name, secs};
-use crate::status::{Named, NodeStatus};
-use crate::{Event, Input, LinkName, Probing, Refusal};
+use super::world::{LINKS, TestCluster, millis, name, secs};
+use crate::status::{NodeStatus, PeerProblem};
+use crate::{ArpProbeMode, Event, Input, LinkName, RejectReason};
 
-fn world(probe: Probing) -> World {
-    let mut world = World::new(&["a", "b"]);
+fn world(probe: ArpProbeMode) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
     world.probe = probe;
     world
 }
 
-fn refused(world: &World, text: &str) -> usize {
-    world.told(text, |e| matches!(e, Event::PeerRefused { why: Refusal::Key, .. }))
+fn refused(world: &TestCluster, text: &str) -> usize {
+    world.count_events(text, |e| matches!(e, Event::PeerRefused { why: RejectReason::Key, .. }))
 }
 
-fn node(world: &mut World, of: &str, peer: &str) -> NodeStatus {
+fn node(world: &mut TestCluster, of: &str, peer: &str) -> NodeStatus {
     let status = world.status(of);
     status.nodes.iter().find(|n| n.name == name(peer)).unwrap().clone()
 }
 
-fn named(world: &mut World, of: &str, peer: &str) -> Vec<Named> {
-    node(world, of, peer).named
+fn named(world: &mut TestCluster, of: &str, peer: &str) -> Vec<PeerProblem> {
+    node(world, of, peer).problems
 }
 
 #[test]
 fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     for _ in 0..30 {
         let (link, node) = (LinkName(LINKS[0].into()), name("b"));
-        world.input("a", Input::Refused { link, node, why: Refusal::Key, placed: true });
+        world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: true });
         world.run(millis(2900));
     }
     assert_eq!(refused(&world, "a"), 0);
@@ -40,18 +40,18 @@ fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
 
 #[test]
 fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
-    let mut world = world(Probing::Off);
+    let mut world = world(ArpProbeMode::Off);
     world.placed = false;
     world.wrong_key.insert(name("b"));
     world.boot("b");
     world.boot("a");
     world.run(secs(590));
-    assert!(world.holders().is_empty());
+    assert!(world.active_nodes().is_empty());
     world.power_cut("b");
     // Another host keeps sending frames in the name of b.
     for _ in 0..60 {
         let (link, node) = (LinkName(LINKS[0].into()), name("b"));
-        world.input("a", Input::Refused { link, node, why: Refusal::Key, placed: false });
+        world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: false });
         world.run(secs(1));
     }
     assert!(world.serves("a"));
@@ -60,7 +60,7 @@ fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
 /// Right after a start, the peer has had no time to acknowledge our first heartbeat.
 #[test]
 fn a_node_that_has_just_begun_calls_nobody_deaf() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     world.power_cut("b");
     world.run(secs(1));
     world.boot("b");

@@ -1,16 +1,16 @@
 //! Tests of a group that failed to stop: it is blocked until its resources have exited.
 
-use super::world::{KEY, World, secs};
-use crate::{Ask, ClaimState, GroupId, Input};
+use super::world::{KEY, TestCluster, secs};
+use crate::{ClaimState, ClusterRequest, GroupId, Input};
 
 #[test]
 fn what_was_blocked_goes_on_when_it_has_ended_after_all() {
-    let mut world = World::settled(&["a", "b"]);
+    let mut world = TestCluster::settled(&["a", "b"]);
     let group = GroupId::of_key(KEY);
     world.input("a", Input::EndedAfterAll { group });
     assert_eq!(world.here("a"), ClaimState::Running, "what runs well is not touched");
-    world.ask("a", Ask::Standby { which: crate::Which::All });
-    let outcome = crate::Outcome::Stuck { why: "umount: busy".into() };
+    world.ask("a", ClusterRequest::Standby { which: crate::GroupSelection::All });
+    let outcome = crate::JobOutcome::Stuck { why: "umount: busy".into() };
     world.input("a", Input::JobDone { id: crate::JobId(1), group, outcome });
     world.run(secs(5));
     assert_eq!(world.here("a"), ClaimState::Blocked);

@@ -1,44 +1,44 @@
 //! Tests of warm services: they run on both nodes, and a node without them cannot take the group.
 
-use super::world::{KEY, World, name, secs};
+use super::world::{KEY, TestCluster, name, secs};
 use crate::output::GroupChange;
-use crate::{Ask, ClaimState, Event, Fitness, GroupId, Input, Warmth};
+use crate::{ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, WarmState};
 
 const WHY: &str = "apache2: its main process has ended";
 
-fn warm_pair() -> World {
-    let mut world = World::new(&["a", "b"]);
+fn warm_pair() -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
     world.warm = true;
     world.boot("a");
     world.boot("b");
     world.until(secs(3), "a serves", |w| w.serves("a"));
-    world.until(secs(3), "b is ready", |w| warmth(w, "b") == Warmth::Warm);
+    world.until(secs(3), "b is ready", |w| warmth(w, "b") == WarmState::Warm);
     world
 }
 
-fn warmth(world: &World, node: &str) -> Warmth {
+fn warmth(world: &TestCluster, node: &str) -> WarmState {
     world.core(node).groups[0].warm.state
 }
 
-fn fitness(world: &World, node: &str) -> Fitness {
+fn fitness(world: &TestCluster, node: &str) -> Fitness {
     world.core(node).fitness(0)
 }
 
-fn fails(world: &mut World, node: &str) {
+fn fails(world: &mut TestCluster, node: &str) {
     world.node(node).warm = false;
     world.input(node, Input::ResourceFailed { group: GroupId::of_key(KEY), why: WHY.into() });
 }
 
-fn changes(world: &World, node: &str, wanted: GroupChange) -> usize {
-    world.told(node, |e| matches!(e, Event::Group { change, .. } if *change == wanted))
+fn changes(world: &TestCluster, node: &str, wanted: GroupChange) -> usize {
+    world.count_events(node, |e| matches!(e, Event::Group { change, .. } if *change == wanted))
 }
 
 #[test]
-fn what_moves_before_its_dead_service_was_mended_leaves_nothing_that_counts_as_ready() {
+fn failed_warm_service_is_restarted_after_a_switchover() {
     let mut world = warm_pair();
     fails(&mut world, "a");
     assert_eq!(world.here("a"), ClaimState::Starting);
-    world.ask("a", Ask::Standby { which: crate::Which::All });
+    world.ask("a", ClusterRequest::Standby { which: crate::GroupSelection::All });
     world.until(secs(1), "b serves", |w| w.serves("b"));
     world.until(secs(3), "a is ready", |w| fitness(w, "a") == Fitness::Fit);
     assert!(world.nodes[&name("a")].warm, "and not for having been so once");
@@ -51,12 +51,12 @@ fn one_that_dies_while_the_group_is_given_away_is_started_before_it_is_taken_aga
     world.power_cut("b");
     world.run(secs(20));
     world.input("a", Input::Stalled { for_ms: 9000 });
-    world.input("a", Input::Lapsed);
+    world.input("a", Input::AddressesExpired);
     assert_eq!(world.here("a"), ClaimState::Stopping);
     fails(&mut world, "a");
     world.input("a", Input::Tick);
     world.until(secs(1), "its address is off", |w| !w.nodes[&name("a")].runs);
-    assert_eq!((fitness(&world, "a"), warmth(&world, "a")), (Fitness::Unable, Warmth::Warming));
+    assert_eq!((fitness(&world, "a"), warmth(&world, "a")), (Fitness::Unable, WarmState::Warming));
     world.until(secs(30), "a serves", |w| w.serves("a"));
     let node = &world.nodes[&name("a")];
     assert_eq!((node.warmed, node.starts), (2, started + 1));
@@ -66,15 +66,15 @@ fn one_that_dies_while_the_group_is_given_away_is_started_before_it_is_taken_aga
 fn what_failed_during_a_maintenance_and_was_given_up_there_is_not_ready() {
     for lapses_first in [true, false] {
         let mut world = warm_pair();
-        world.ask("a", Ask::Maintain { groups: vec![], for_ms: Some(60_000), why: String::new() });
+        world.ask("a", ClusterRequest::Maintain { groups: vec![], for_ms: Some(60_000), why: String::new() });
         // This close to the end of the maintenance, the addresses can expire.
         world.run(secs(59));
         if lapses_first {
-            world.input("a", Input::Lapsed);
+            world.input("a", Input::AddressesExpired);
         }
         fails(&mut world, "a");
         if !lapses_first {
-            world.input("a", Input::Lapsed);
+            world.input("a", Input::AddressesExpired);
         }
         assert_eq!(world.here("a"), ClaimState::Stopping);
         world.until(secs(1), "its address is off", |w| !w.nodes[&name("a")].runs);
@@ -88,25 +88,25 @@ fn who_cannot_stop_all_of_a_group_stops_its_warm_services_and_leaves() {
     for all_is_stuck in [false, true] {
         let mut world = warm_pair();
         world.node("a").stuck = true;
-        world.ask("a", Ask::Shutdown);
+        world.ask("a", ClusterRequest::Shutdown);
         world.until(secs(1), "its stop has failed", |w| w.here("a") == ClaimState::Blocked);
         world.node("a").stuck = all_is_stuck;
         world.until(secs(5), "a has ended", |w| w.nodes[&name("a")].core.is_none());
         assert_eq!(world.nodes[&name("a")].warm, all_is_stuck);
-        assert_eq!(world.told("a", |e| matches!(e, Event::ShutdownIncomplete { left } if left.len() == 1)), 1);
+        assert_eq!(world.count_events("a", |e| matches!(e, Event::ShutdownIncomplete { left } if left.len() == 1)), 1);
     }
 }
 
 #[test]
 fn a_service_that_cannot_be_started_anywhere_is_tried_with_growing_pauses() {
-    let mut world = World::new(&["a", "b"]);
+    let mut world = TestCluster::new(&["a", "b"]);
     world.warm = true;
     for node in ["a", "b"] {
         world.node(node).broken = true;
         world.boot(node);
     }
     world.run(secs(300));
-    assert!(world.holders().is_empty());
+    assert!(world.active_nodes().is_empty());
     let fails = |node| changes(&world, node, GroupChange::Unfit) + changes(&world, node, GroupChange::Failed);
     let tries: usize = ["a", "b"].map(fails).iter().sum();
     assert!((40..=90).contains(&tries), "{tries}");
@@ -117,8 +117,8 @@ fn a_service_that_cannot_be_started_anywhere_is_tried_with_growing_pauses() {
 }
 
 #[test]
-fn what_comes_back_by_another_hand_makes_a_standby_unfit() {
-    let mut world = World::settled(&["a", "b"]);
+fn recurring_stray_resource_fails_the_standby() {
+    let mut world = TestCluster::settled(&["a", "b"]);
     let why = "192.0.2.36: somebody adds it here again and again";
     world.input("b", Input::ResourceFailed { group: GroupId::of_key(KEY), why: why.into() });
     assert_eq!(fitness(&world, "b"), Fitness::Failed);
@@ -133,8 +133,8 @@ fn what_failed_too_often_and_may_be_tried_at_once_does_not_count_as_ready() {
     let mut world = warm_pair();
     let group = &mut world.node("b").core.as_mut().unwrap().groups[0];
     for failure in 0..4 {
-        group.warm.state = Warmth::Warm;
-        drop(group.fail_aside(WHY, crate::Moment::from_ms(10_000 + failure)));
+        group.warm.state = WarmState::Warm;
+        drop(group.fail_on_standby(WHY, crate::Moment::from_ms(10_000 + failure)));
     }
     drop(group.try_again("nobody else can run it"));
     assert!(group.lacks_warmth());

@@ -4,10 +4,11 @@ mod outputs;
 mod passing;
 mod wires;
 
-use crate::cluster::{Cluster, Identity};
+use crate::cluster::{Cluster, NodeIdentity};
 use crate::{
-    Answer, Ask, AskId, Body, Condition, Event, Failback, Generation, GroupId, GroupSettings, Input, Job, LinkName,
-    Message, Moment, NodeName, Output, Probing, Pulse, Sequence, Settings, Timing, Uuid, Wire,
+    ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Generation,
+    GroupCondition, GroupId, GroupSettings, HostCheckResult, Input, Job, LinkName, Message, MessageBody, Moment,
+    NodeName, Output, RequestId, Sequence, Timing, Uuid,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +34,7 @@ pub fn millis(ms: u64) -> Duration {
 }
 
 #[derive(Default)]
-pub struct Node {
+pub struct TestNode {
     pub core: Option<Cluster>,
     pub generation: u64,
     /// The random seed for the sequence numbers of the next start.
@@ -44,11 +45,11 @@ pub struct Node {
     /// The persisted groups that each peer failed to stop.
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
     /// The persisted maintenance record, and the time at which it was written.
-    pub paused: Option<(Moment, crate::Pause)>,
+    pub paused: Option<(Moment, crate::MaintenanceRecord)>,
     /// The heartbeat gap statistics that the core has asked to persist.
-    pub gaps: Vec<(NodeName, crate::Observed)>,
+    pub gaps: Vec<(NodeName, crate::ObservedGaps)>,
     pub events: Vec<(Moment, Event)>,
-    pub answers: Vec<(AskId, Answer)>,
+    pub answers: Vec<(RequestId, ClusterResponse)>,
     /// The interfaces on which neighbours are being probed.
     pub looks: Vec<String>,
     /// Whether the group really runs, regardless of what the core believes.
@@ -79,20 +80,20 @@ pub struct Node {
     next_ask: u64,
 }
 
-enum Happening {
+enum QueuedEvent {
     Arrive { to: NodeName, generation: u64, link: LinkName, message: Message },
     Job { node: NodeName, generation: u64, job: Job },
     Probed { node: NodeName, generation: u64, group: GroupId },
-    Examined { by: NodeName, node: NodeName, pulse: Pulse },
+    Examined { by: NodeName, node: NodeName, result: HostCheckResult },
     Looked { by: NodeName },
 }
 
 /// Maps a node's name to its order of preference and its configuration digest.
-pub type Files = fn(&str) -> ([&'static str; 4], u32);
+pub type ConfigVariant = fn(&str) -> ([&'static str; 4], u32);
 
-pub struct World {
+pub struct TestCluster {
     pub now: Moment,
-    pub nodes: BTreeMap<NodeName, Node>,
+    pub nodes: BTreeMap<NodeName, TestNode>,
     pub failback: Failback,
     pub timing: Timing,
     /// The paths (from, to, link) that drop all messages.
@@ -108,16 +109,16 @@ pub struct World {
     /// The group follows a leader.
     pub follows: bool,
     /// Gives the nodes different configurations.
-    pub files: Option<Files>,
+    pub files: Option<ConfigVariant>,
     pub announced: u32,
     /// The interface of the service address.
     pub service: &'static str,
     /// The ARP probe mode. `wire` is the result of each probe; with `None`, no result ever arrives.
-    pub probe: Probing,
-    pub wire: Option<Wire>,
+    pub probe: ArpProbeMode,
+    pub arp_result: Option<ArpProbeResult>,
     pub probes: u32,
     /// The result of each host probe.
-    pub pulse: Pulse,
+    pub host_check: HostCheckResult,
     pub examinations: u32,
     /// Enables neighbour probes. The router ignores the nodes in `unrouted`, and the other neighbour those in `unseen`.
     pub outside: bool,
@@ -142,18 +143,18 @@ pub struct World {
     /// The rate of random message loss, in thousandths.
     pub loss: u64,
     seed: u64,
-    queue: BTreeMap<(Moment, u64), Happening>,
+    queue: BTreeMap<(Moment, u64), QueuedEvent>,
     count: u64,
 }
 
-impl World {
-    pub fn new(names: &[&str]) -> World {
-        World::with(names, Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On)
+impl TestCluster {
+    pub fn new(names: &[&str]) -> TestCluster {
+        TestCluster::with(names, Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap(), Failback::On)
     }
 
-    pub fn with(names: &[&str], timing: Timing, failback: Failback) -> World {
+    pub fn with(names: &[&str], timing: Timing, failback: Failback) -> TestCluster {
         let start = Moment::from_ms(1_000_000);
-        let mut world = World {
+        let mut world = TestCluster {
             now: start,
             nodes: BTreeMap::new(),
             failback,
@@ -167,10 +168,10 @@ impl World {
             announced: 0,
             links: LINKS,
             service: "eth0",
-            probe: Probing::Off,
-            wire: Some(Wire::Silent),
+            probe: ArpProbeMode::Off,
+            arp_result: Some(ArpProbeResult::Silent),
             probes: 0,
-            pulse: Pulse::None { witnessed: true },
+            host_check: HostCheckResult::None { witnessed: true },
             examinations: 0,
             outside: false,
             once: false,
@@ -190,13 +191,13 @@ impl World {
             count: 0,
         };
         for text in names {
-            let node = Node { generation: 100, carrier: true, wake: start, ..Node::default() };
+            let node = TestNode { generation: 100, carrier: true, wake: start, ..TestNode::default() };
             world.nodes.insert(name(text), node);
         }
         world
     }
 
-    pub fn seed(mut self, seed: u64, loss: u64) -> World {
+    pub fn seed(mut self, seed: u64, loss: u64) -> TestCluster {
         self.seed = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
         self.loss = loss;
         self
@@ -214,7 +215,7 @@ impl World {
     }
 
     /// Returns a node's settings. Nodes are preferred in the order of their names, so a is the home node.
-    pub fn settings(&self, me: &NodeName) -> Settings {
+    pub fn settings(&self, me: &NodeName) -> ClusterSettings {
         let nodes: Vec<NodeName> = self.nodes.keys().cloned().collect();
         let mut preferred = nodes.clone();
         if self.crosswise {
@@ -225,7 +226,7 @@ impl World {
             let (order, other) = files(me.as_str());
             (preferred, digest) = (order.map(name).to_vec(), other);
         }
-        Settings {
+        ClusterSettings {
             me: me.clone(),
             nodes: nodes.clone(),
             timing: self.timing,
@@ -238,15 +239,15 @@ impl World {
                 nodes: preferred,
                 interfaces: vec![self.service.to_owned()],
                 probe: self.probe,
-                retries: crate::Retries::default(),
-                once: self.once,
+                retries: crate::RetryLimit::default(),
+                has_data: self.once,
                 warm: self.warm,
                 follows: self.follows,
-                copy: None,
+                replica: None,
             }],
             pings: (0..self.pings).map(ping).collect(),
             outside: self.outside,
-            pulse: false,
+            host_probe: false,
             continuity: true,
             deadping: std::time::Duration::from_secs(10),
             digest,
@@ -265,10 +266,10 @@ impl World {
         let uuid = Uuid([text.as_bytes()[0]; 16]);
         let known = node.peers.iter().map(|(n, (life, number))| (n.clone(), *life, *number)).collect();
         let (generation, chance, unstopped) = (Generation(node.generation), node.chance, node.unstopped.clone());
-        let identity = Identity {
+        let identity = NodeIdentity {
             uuid,
             generation,
-            chance,
+            sequence_seed: chance,
             known,
             unstopped,
             agreed: Default::default(),
@@ -284,10 +285,10 @@ impl World {
             let passed = self.now.since(at).as_millis() as u32;
             (pause.left_ms, pause.echo_ms) =
                 (pause.left_ms.saturating_sub(passed), pause.echo_ms.saturating_sub(passed));
-            self.input(text, Input::Paused { pause });
+            self.input(text, Input::MaintenanceLoaded { pause });
         }
-        let running = lasts.map_or(Condition::Running, |for_s| Condition::Lasts { for_s });
-        let found = if runs { running } else { Condition::Stopped };
+        let running = lasts.map_or(GroupCondition::Running, |for_s| GroupCondition::Lasts { for_s });
+        let found = if runs { running } else { GroupCondition::Stopped };
         self.input(text, Input::HandsUp { found: vec![(GroupId::of_key(self.key(&me)), found)] });
     }
 
@@ -310,15 +311,15 @@ impl World {
         self.nodes.get_mut(&name(text)).unwrap().stopped_until = Some(until);
     }
 
-    pub fn ask(&mut self, text: &str, ask: Ask) -> AskId {
+    pub fn ask(&mut self, text: &str, ask: ClusterRequest) -> RequestId {
         let node = self.nodes.get_mut(&name(text)).unwrap();
         node.next_ask += 1;
-        let id = AskId(node.next_ask);
-        self.input(text, Input::Asked { id, ask });
+        let id = RequestId(node.next_ask);
+        self.input(text, Input::Requested { id, ask });
         id
     }
 
-    pub fn answer(&self, text: &str, id: AskId) -> Option<&Answer> {
+    pub fn answer(&self, text: &str, id: RequestId) -> Option<&ClusterResponse> {
         self.nodes[&name(text)].answers.iter().find(|(i, _)| *i == id).map(|(_, a)| a)
     }
 
@@ -353,24 +354,24 @@ impl World {
 
     pub fn send(&mut self, me: &NodeName, message: &Message) {
         let speaker = self.nodes[me].core.as_ref().filter(|_| self.earlier.contains(me));
-        let earlier = speaker.map(|speaker| passing::in_earlier_words(message, speaker));
+        let earlier = speaker.map(|speaker| passing::as_first_version(message, speaker));
         let message = earlier.as_ref().unwrap_or(message);
         let others: Vec<NodeName> = self.nodes.keys().filter(|n| *n != me).cloned().collect();
         for to in others {
             for (link, delay) in [(self.links[0], millis(1)), (self.links[1], millis(150))] {
                 let lost = self.random() % 1000 < self.loss;
-                let lost = lost || self.beatless == Some(link) && matches!(message.body, Body::Status { .. });
+                let lost = lost || self.beatless == Some(link) && matches!(message.body, MessageBody::Status { .. });
                 if !lost && !self.cut.contains(&(me.clone(), to.clone(), link)) {
                     let generation = self.nodes[&to].generation;
                     let link = LinkName(link.into());
-                    let arrive = Happening::Arrive { to: to.clone(), generation, link, message: message.clone() };
+                    let arrive = QueuedEvent::Arrive { to: to.clone(), generation, link, message: message.clone() };
                     self.push(self.now + delay, arrive);
                 }
             }
         }
     }
 
-    fn push(&mut self, at: Moment, happening: Happening) {
+    fn push(&mut self, at: Moment, happening: QueuedEvent) {
         self.count += 1;
         self.queue.insert((at, self.count), happening);
     }

@@ -1,8 +1,8 @@
 //! The reasons why it is not safe to start a group, and their messages.
 
-use super::ground::{cure, unread};
-use crate::command::Command::{Cleanup, Reload, Takeover, TakeoverNow};
-use crate::input::Refusal;
+use super::ground::{describe_rejection, rejection_advice};
+use crate::command::SuggestedCommand::{Cleanup, Reload, Takeover, TakeoverNow};
+use crate::input::RejectReason;
 use crate::names::NodeName;
 use std::fmt;
 
@@ -11,7 +11,7 @@ const FORCE: &str = "to force a failover, power off";
 
 /// The reason why a group may not be started yet. `Display` gives the message for the log and `status`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum StartBlocker {
     /// The peer is starting, running or stopping the group.
     Held { by: NodeName },
     /// A stop failed on the peer, so resources may still be running there.
@@ -19,18 +19,18 @@ pub(crate) enum Doubt {
     /// The peer has not acknowledged our `Want` claim yet.
     NotConfirmed { by: NodeName },
     /// The peer also wants the group, and has priority.
-    WishedBy { by: NodeName },
+    WantedBy { by: NodeName },
     /// The peer has never sent a heartbeat, and initdead has not expired.
     NotYetHeard { node: NodeName },
     /// The peer is a legacy Heartbeat, whose protocol is not sufficient for more than two nodes.
-    SpeaksNoClaims { node: NodeName },
+    LegacyPeer { node: NodeName },
     /// The legacy peer has not assigned the group to this node.
     NotAgreed { with: NodeName },
     /// This node stalled, and the peer may have taken the group in the meantime.
     NotHeardSinceStall { of: NodeName },
     /// The peer seems to have lost power, but the group has data that two writers would corrupt, so it waits for
     /// deadtime.
-    TakenOnce { silent: NodeName },
+    DataNeedsDeadtime { silent: NodeName },
     /// The peer is silent, but this node may be the isolated one.
     Isolated { silent: NodeName },
     /// The peer and all neighbours have been silent since this node regained its carrier.
@@ -44,138 +44,138 @@ pub(crate) enum Doubt {
     /// The peer is silent, and more than two nodes need a quorum to fail over.
     NeedsLease { silent: NodeName },
     /// A request for a vote or a lease is in progress.
-    AsksVoice,
+    AwaitingVote,
     /// The peer is silent here, but the witness or third node still sees it.
     HeardBy { silent: NodeName, voice: String },
     /// The peer's heartbeats arrive, but it does not receive ours, and no vote replaces its consent.
     Deaf { node: NodeName },
     /// The peer is silent and the third voter gives no vote, so this node may be the isolated one.
-    NoVoice { silent: NodeName, voice: String },
+    NoVote { silent: NodeName, voice: String },
     /// The silent peer was the last of three nodes, and so may run groups without a lease.
     LeftAlone { silent: NodeName, by: NodeName },
     /// The peer went silent while the quorum rule was changing.
     BetweenRules { silent: NodeName },
     /// This node lacks the write grant for the replicated data. `why` is `None` while the request is in progress.
-    NoRight { why: Option<String> },
+    NoWriteGrant { why: Option<String> },
     /// The silent peer has not been fenced. `why` is `None` while fencing is in progress.
     Unfenced { silent: NodeName, why: Option<String> },
     /// The peer's heartbeats are rejected, so it may be running the group.
-    Unread { node: NodeName, why: Refusal },
+    Unread { node: NodeName, why: RejectReason },
     /// ARP probes for the service addresses are in progress.
-    AsksWire,
+    AwaitingArpProbe,
     /// The peer may run the group under another name: a host answers for the address, or no probe is possible and the
     /// peer runs a group that is unknown here.
     OtherName { node: NodeName, answers: Option<(String, String)> },
     /// The peer is silent, but a host answers for this service address.
-    AddressAlive { silent: NodeName, unread: Option<Refusal>, address: String, by: String, serves: Option<bool> },
+    AddressAlive { silent: NodeName, unread: Option<RejectReason>, address: String, by: String, serves: Option<bool> },
 }
 
-impl Doubt {
+impl StartBlocker {
     /// Returns whether the obstacle normally clears by itself, so that it is not worth logging.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(
             self,
-            Doubt::NotConfirmed { .. }
-                | Doubt::WishedBy { .. }
-                | Doubt::NotYetHeard { .. }
-                | Doubt::Held { .. }
-                | Doubt::NotAgreed { .. }
-                | Doubt::NotHeardSinceStall { .. }
-                | Doubt::AsksWire
-                | Doubt::AsksVoice
-                | Doubt::NoRight { why: None }
-                | Doubt::Unfenced { why: None, .. }
-                | Doubt::TakenOnce { .. }
-                | Doubt::JustReconnected { .. }
-                | Doubt::JustMaintained { .. }
+            StartBlocker::NotConfirmed { .. }
+                | StartBlocker::WantedBy { .. }
+                | StartBlocker::NotYetHeard { .. }
+                | StartBlocker::Held { .. }
+                | StartBlocker::NotAgreed { .. }
+                | StartBlocker::NotHeardSinceStall { .. }
+                | StartBlocker::AwaitingArpProbe
+                | StartBlocker::AwaitingVote
+                | StartBlocker::NoWriteGrant { why: None }
+                | StartBlocker::Unfenced { why: None, .. }
+                | StartBlocker::DataNeedsDeadtime { .. }
+                | StartBlocker::JustReconnected { .. }
+                | StartBlocker::JustMaintained { .. }
         )
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for StartBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Doubt::Held { by } => write!(f, "the group is active on {by}"),
-            Doubt::Blocked { on, alive } => f.write_str(&unstopped(on, *alive)),
-            Doubt::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
-            Doubt::WishedBy { by } => write!(f, "{by} also wants to start the group and has priority"),
-            Doubt::NotYetHeard { node } => {
+            StartBlocker::Held { by } => write!(f, "the group is active on {by}"),
+            StartBlocker::Blocked { on, alive } => f.write_str(&unstopped(on, *alive)),
+            StartBlocker::NotConfirmed { by } => write!(f, "{by} has not answered yet"),
+            StartBlocker::WantedBy { by } => write!(f, "{by} also wants to start the group and has priority"),
+            StartBlocker::NotYetHeard { node } => {
                 write!(f, "waiting for the first heartbeat from {node} until initdead expires")
             }
-            Doubt::SpeaksNoClaims { node } => {
+            StartBlocker::LegacyPeer { node } => {
                 write!(f, "{node} runs legacy Heartbeat, which supports only two-node clusters")
             }
-            Doubt::NotAgreed { with } => {
+            StartBlocker::NotAgreed { with } => {
                 write!(f, "{with} runs the group, or has not yet reported which groups it runs")
             }
-            Doubt::NotHeardSinceStall { of } => {
+            StartBlocker::NotHeardSinceStall { of } => {
                 write!(f, "this node stalled, and does not know yet whether {of} took over in the meantime")
             }
-            Doubt::TakenOnce { silent } => write!(
+            StartBlocker::DataNeedsDeadtime { silent } => write!(
                 f,
                 "{silent} appears to have lost power, but the group has a disk or a database, so the failover \
                  waits for deadtime"
             ),
-            Doubt::Isolated { silent } => write!(
+            StartBlocker::Isolated { silent } => write!(
                 f,
                 "{silent} is unreachable, but this node may be the isolated one: none of its links has been up \
                  for a full deadtime"
             ),
-            Doubt::PortBlocked { silent } => f.write_str(&port_blocked(silent)),
-            Doubt::JustMaintained { silent } => write!(
+            StartBlocker::PortBlocked { silent } => f.write_str(&port_blocked(silent)),
+            StartBlocker::JustMaintained { silent } => write!(
                 f,
                 "{silent} is unreachable and may have kept the service address during maintenance; waiting one \
                  more deadtime"
             ),
-            Doubt::MayHaveStayed { silent } => write!(
+            StartBlocker::MayHaveStayed { silent } => write!(
                 f,
                 "{silent} became unreachable during maintenance and may keep the service address until the \
                  planned end, which no ARP probe can rule out; if you are sure that the group is stopped there, \
                  run: {Takeover}"
             ),
-            Doubt::JustReconnected { silent } => {
+            StartBlocker::JustReconnected { silent } => {
                 write!(f, "{silent} is unreachable, but a link has just come back up; waiting for its heartbeats")
             }
-            Doubt::NeedsLease { silent } => f.write_str(&without_quorum(silent)),
-            Doubt::AsksVoice => f.write_str("waiting for a quorum vote"),
-            Doubt::HeardBy { silent, voice } => {
+            StartBlocker::NeedsLease { silent } => f.write_str(&without_quorum(silent)),
+            StartBlocker::AwaitingVote => f.write_str("waiting for a quorum vote"),
+            StartBlocker::HeardBy { silent, voice } => {
                 write!(
                     f,
                     "{silent} is unreachable from this node, but {voice} still sees it: check the links between \
                      the nodes; {FORCE} {silent}"
                 )
             }
-            Doubt::Deaf { node } => {
+            StartBlocker::Deaf { node } => {
                 write!(
                     f,
                     "{node} does not receive this node's heartbeats, so it cannot agree to a takeover; {FORCE} \
                      {node}"
                 )
             }
-            Doubt::NoVoice { silent, voice } => {
-                f.write_str(&unseconded(silent, &format!("there is no quorum without a vote from {voice}")))
+            StartBlocker::NoVote { silent, voice } => {
+                f.write_str(&missing_vote(silent, &format!("there is no quorum without a vote from {voice}")))
             }
-            Doubt::LeftAlone { silent, by } => {
+            StartBlocker::LeftAlone { silent, by } => {
                 write!(
                     f,
                     "{} (on {by})",
-                    unseconded(
+                    missing_vote(
                         silent,
                         "it was the last node in the cluster, so it may still run the group without quorum"
                     )
                 )
             }
-            Doubt::BetweenRules { silent } => f.write_str(&unseconded(
+            StartBlocker::BetweenRules { silent } => f.write_str(&missing_vote(
                 silent,
                 "it may not know yet that quorum was switched on or off, so it may still run the group",
             )),
-            Doubt::NoRight { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
-            Doubt::Unfenced { why: Some(why), .. } => f.write_str(why),
-            Doubt::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),
-            Doubt::Unread { node, why } => f.write_str(&unbelieved(node, *why)),
-            Doubt::AsksWire => f.write_str("probing whether another host has the service address"),
-            Doubt::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),
-            Doubt::AddressAlive { silent, unread: why, address, by, serves } => {
+            StartBlocker::NoWriteGrant { why } => f.write_str(why.as_deref().unwrap_or("waiting for the write grant")),
+            StartBlocker::Unfenced { why: Some(why), .. } => f.write_str(why),
+            StartBlocker::Unfenced { silent, .. } => write!(f, "{silent} is being fenced"),
+            StartBlocker::Unread { node, why } => f.write_str(&rejected_peer(node, *why)),
+            StartBlocker::AwaitingArpProbe => f.write_str("probing whether another host has the service address"),
+            StartBlocker::OtherName { node, answers } => f.write_str(&other_name(node, answers.as_ref())),
+            StartBlocker::AddressAlive { silent, unread: why, address, by, serves } => {
                 f.write_str(&unanswered(silent, *why, &format!("{by} still answers for {address}{}", alive(*serves))))
             }
         }
@@ -201,16 +201,16 @@ fn without_quorum(silent: &NodeName) -> String {
     )
 }
 
-fn unseconded(silent: &NodeName, why: &str) -> String {
+fn missing_vote(silent: &NodeName, why: &str) -> String {
     format!("{silent} is unreachable, and {why}; if you are sure that {silent} is powered off, run: {TakeoverNow}")
 }
 
-fn unbelieved(node: &NodeName, why: Refusal) -> String {
+fn rejected_peer(node: &NodeName, why: RejectReason) -> String {
     format!(
         "{node} {} and may be running the group: {}; if you are sure that the group is stopped there, run: \
          {Takeover}",
-        unread(why),
-        cure(why)
+        describe_rejection(why),
+        rejection_advice(why)
     )
 }
 
@@ -236,10 +236,14 @@ fn alive(serves: Option<bool>) -> &'static str {
 }
 
 /// Builds the message for a silent peer whose service address still answers, as described by `answers`.
-fn unanswered(silent: &NodeName, why: Option<Refusal>, answers: &str) -> String {
+fn unanswered(silent: &NodeName, why: Option<RejectReason>, answers: &str) -> String {
     match why {
         Some(why) => {
-            format!("{silent} {}, and {answers}; failover waits until the address is free: {}", unread(why), cure(why))
+            format!(
+                "{silent} {}, and {answers}; failover waits until the address is free: {}",
+                describe_rejection(why),
+                rejection_advice(why)
+            )
         }
         None => format!(
             "no heartbeats from {silent}, but {answers}; failover waits until the address is free: check the \

@@ -1,13 +1,13 @@
 //! Tests of the size and rate limits of the retransmission buffer.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-use super::{Again, History};
+use super::{RetransmitBuffer, RetransmitResponse};
 use crate::beat::{Beat, Claim, ClaimState, Fitness};
-use crate::message::{Body, Message, NodeState};
+use crate::message::{Message, MessageBody, NodeState};
 use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::time::Moment;
 
-fn message(number: u64, body: Body) -> Message {
+fn message(number: u64, body: MessageBody) -> Message {
     Message {
         from: NodeName::new("a").unwrap(),
         uuid: None,
@@ -19,9 +19,9 @@ fn message(number: u64, body: Body) -> Message {
     }
 }
 
-fn history(numbers: std::ops::RangeInclusive<u64>) -> History {
-    let mut history = History::default();
-    numbers.for_each(|n| history.keep(&message(n, Body::Starting)));
+fn history(numbers: std::ops::RangeInclusive<u64>) -> RetransmitBuffer {
+    let mut history = RetransmitBuffer::default();
+    numbers.for_each(|n| history.keep(&message(n, MessageBody::Starting)));
     history
 }
 
@@ -29,14 +29,14 @@ fn at(ms: u64) -> Moment {
     Moment::from_ms(10_000 + ms)
 }
 
-fn ask(history: &mut History, from: u64, to: u64, ms: u64) -> Vec<Again> {
-    history.again(Sequence(from), Sequence(to), (Sequence(1), Sequence(1000)), at(ms))
+fn ask(history: &mut RetransmitBuffer, from: u64, to: u64, ms: u64) -> Vec<RetransmitResponse> {
+    history.retransmit(Sequence(from), Sequence(to), (Sequence(1), Sequence(1000)), at(ms))
 }
 
-fn numbers(answers: &[Again]) -> Vec<u64> {
-    let said = |a: &Again| match a {
-        Again::Say(m) => m.sequence.map(|s| s.0),
-        Again::Gone(..) => None,
+fn numbers(answers: &[RetransmitResponse]) -> Vec<u64> {
+    let said = |a: &RetransmitResponse| match a {
+        RetransmitResponse::Say(m) => m.sequence.map(|s| s.0),
+        RetransmitResponse::Gone(..) => None,
     };
     answers.iter().filter_map(said).collect()
 }
@@ -44,7 +44,10 @@ fn numbers(answers: &[Again]) -> Vec<u64> {
 #[test]
 fn a_message_is_said_again_as_it_was_but_not_twice_within_240_ms() {
     let mut history = history(1..=1000);
-    assert_eq!(ask(&mut history, 900, 900, 0), [Again::Say(Box::new(message(900, Body::Starting)))]);
+    assert_eq!(
+        ask(&mut history, 900, 900, 0),
+        [RetransmitResponse::Say(Box::new(message(900, MessageBody::Starting)))]
+    );
     assert_eq!(ask(&mut history, 900, 900, 239), []);
     assert_eq!(numbers(&ask(&mut history, 900, 900, 240)), [900]);
 }
@@ -52,7 +55,7 @@ fn a_message_is_said_again_as_it_was_but_not_twice_within_240_ms() {
 #[test]
 fn five_hundred_are_kept_and_older_ones_refused() {
     let mut history = history(1..=1000);
-    assert_eq!(ask(&mut history, 500, 500, 0), [Again::Gone(Sequence(500), "seqno too low")]);
+    assert_eq!(ask(&mut history, 500, 500, 0), [RetransmitResponse::Gone(Sequence(500), "seqno too low")]);
     assert_eq!(numbers(&ask(&mut history, 501, 501, 0)), [501]);
 }
 
@@ -88,10 +91,13 @@ fn refusals_count_as_answers() {
 fn beats_with_a_thousand_claims_are_kept_in_smaller_number() {
     let claim = Claim { group: GroupId(1), state: ClaimState::Idle, epoch: 0, fitness: Fitness::Fit, to: None };
     let beat = Beat { version: 1, claims: vec![claim; 1000], ..Beat::default() };
-    let mut history = History::default();
+    let mut history = RetransmitBuffer::default();
     for n in 1..=1000 {
         let beat = Some(std::sync::Arc::new(beat.clone()));
-        history.keep(&message(n, Body::Status { state: NodeState::Up, deadtime_ms: None, flow_control: true, beat }));
+        history.keep(&message(
+            n,
+            MessageBody::Status { state: NodeState::Up, deadtime_ms: None, flow_control: true, beat },
+        ));
     }
     assert_eq!(numbers(&ask(&mut history, 960, 1000, 0)).len(), 19);
 }

@@ -3,22 +3,22 @@
 //! Switching on succeeds only when every live peer has confirmed, so that none takes over while an operator works.
 //! Switching off applies here immediately, and on the peers with the next heartbeat.
 
-use super::{LONGEST, Maintenance, NUMBER_MAX, Teller};
-use crate::beat::{ClaimState, NAMED_MAX, Pause, WHY_MAX};
+use super::{LONGEST, MaintenanceState, NUMBER_MAX, NotifyingNode};
+use crate::beat::{ClaimState, MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX, MaintenanceRecord};
 use crate::cluster::Cluster;
-use crate::command::Command::{EndMaintenance, ProlongMaintenance, ShowStatus};
-use crate::group::{Group, safety};
-use crate::input::{Answer, Ask, AskId};
+use crate::command::SuggestedCommand::{EndMaintenance, ProlongMaintenance, ShowStatus};
+use crate::group::{ManagedGroup, safety};
+use crate::input::{ClusterRequest, ClusterResponse, RequestId};
 use crate::names::{GroupId, NodeName};
-use crate::node::asks::Halt;
+use crate::node::asks::PendingMaintenance;
 use crate::node::orders;
 use crate::output::{MaintenanceStep, Output};
-use crate::peer::Dialect;
+use crate::peer::PeerProtocol;
 use crate::time::ms32;
 use std::time::Duration;
 
 /// The default duration of a maintenance.
-const USUAL: Duration = Duration::from_secs(3600);
+const DEFAULT_DURATION: Duration = Duration::from_secs(3600);
 const SHORTEST: Duration = Duration::from_secs(1);
 /// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
@@ -41,8 +41,10 @@ impl MaintenanceError {
             Self::InvalidDuration => {
                 format!("maintenance must last between 1 s and 24 h; to extend it later, run: {ProlongMaintenance}")
             }
-            Self::InvalidReason => format!("the reason must be a single line of at most {WHY_MAX} bytes"),
-            Self::TooManyGroups => format!("name at most {NAMED_MAX} groups, or none for all groups"),
+            Self::InvalidReason => {
+                format!("the reason must be a single line of at most {MAINTENANCE_REASON_MAX} bytes")
+            }
+            Self::TooManyGroups => format!("name at most {MAINTENANCE_GROUPS_MAX} groups, or none for all groups"),
             Self::UnknownGroup { key } => orders::no_group(cluster, &key),
             Self::OmittedGroup { label } => {
                 format!("maintenance is already on for {label}; name that group too, or first run: {EndMaintenance}")
@@ -55,23 +57,24 @@ impl MaintenanceError {
 /// Requests maintenance. Returns a refusal, or `None` while the peers' confirmation is pending.
 pub(crate) fn begin(
     cluster: &mut Cluster,
-    id: AskId,
+    id: RequestId,
     keys: &[String],
     for_ms: Option<u64>,
     why: String,
-) -> Option<Answer> {
+) -> Option<ClusterResponse> {
     match prepare(cluster, keys, for_ms, &why) {
-        Err(error) => Some(Answer::Refused { why: error.explain(cluster) }),
+        Err(error) => Some(ClusterResponse::Refused { why: error.explain(cluster) }),
         Ok((groups, span)) => {
-            if let Some(why) = cluster.keeps_from_maintenance(&groups, &cluster.maintenance) {
-                return Some(Answer::Refused { why });
+            if let Some(why) = cluster.maintenance_blocker(&groups, &cluster.maintenance) {
+                return Some(ClusterResponse::Refused { why });
             }
             let before = cluster.maintenance.clone();
             let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
             let left_ms = ms32(span);
-            cluster.say_pause(left_ms, groups, why, Teller::Later);
+            cluster.publish_maintenance(left_ms, groups, why, NotifyingNode::Later);
             let number = cluster.maintenance.number;
-            cluster.asks.halt = Some(Halt { id, number, asked: cluster.clock.now, living, before });
+            cluster.requests.maintenance =
+                Some(PendingMaintenance { id, number, asked: cluster.clock.now, living, before });
             None
         }
     }
@@ -84,14 +87,14 @@ fn prepare(
     for_ms: Option<u64>,
     why: &str,
 ) -> Result<(Vec<GroupId>, Duration), MaintenanceError> {
-    let span = for_ms.map_or(USUAL, Duration::from_millis);
+    let span = for_ms.map_or(DEFAULT_DURATION, Duration::from_millis);
     if span < SHORTEST || span > LONGEST {
         return Err(MaintenanceError::InvalidDuration);
     }
-    if why.len() > WHY_MAX || why.chars().any(char::is_control) {
+    if why.len() > MAINTENANCE_REASON_MAX || why.chars().any(char::is_control) {
         return Err(MaintenanceError::InvalidReason);
     }
-    if keys.len() > NAMED_MAX {
+    if keys.len() > MAINTENANCE_GROUPS_MAX {
         return Err(MaintenanceError::TooManyGroups);
     }
     let mut groups = Vec::new();
@@ -103,26 +106,26 @@ fn prepare(
         }
     }
     // A new request must include all groups already under maintenance: an operator may be working on them.
-    let forgets = |group: &Group| {
+    let forgets = |group: &ManagedGroup| {
         let id = group.settings.id;
         cluster.is_maintained(id) && !groups.is_empty() && !groups.contains(&id)
     };
     if let Some(group) = cluster.groups.iter().find(|group| forgets(group)) {
         return Err(MaintenanceError::OmittedGroup { label: group.settings.label().to_owned() });
     }
-    if cluster.asks.halt.is_some() {
+    if cluster.requests.maintenance.is_some() {
         return Err(MaintenanceError::InProgress);
     }
     Ok((groups, span))
 }
 
 /// Ends maintenance without waiting for the peers.
-pub(crate) fn end(cluster: &mut Cluster) -> Answer {
+pub(crate) fn end(cluster: &mut Cluster) -> ClusterResponse {
     if !cluster.maintenance.is_on() {
-        return Answer::Done { said: "maintenance is already off".into() };
+        return ClusterResponse::Done { said: "maintenance is already off".into() };
     }
     cluster.end_maintenance();
-    Answer::Done {
+    ClusterResponse::Done {
         said: "maintenance is over: failover is enabled again, and services that are not running will be started"
             .into(),
     }
@@ -131,62 +134,62 @@ pub(crate) fn end(cluster: &mut Cluster) -> Answer {
 impl Cluster {
     /// Ends maintenance ahead of its planned end.
     pub(super) fn end_maintenance(&mut self) {
-        self.say_pause(0, self.maintenance.groups.clone(), String::new(), Teller::Here);
+        self.publish_maintenance(0, self.maintenance.groups.clone(), String::new(), NotifyingNode::Here);
     }
 
     /// Creates and applies a new maintenance record.
-    fn say_pause(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, teller: Teller) {
+    fn publish_maintenance(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, teller: NotifyingNode) {
         let mut names: Vec<&NodeName> = self.settings.nodes.iter().collect();
         names.sort_unstable();
         let place = names.iter().position(|name| **name == self.settings.me).unwrap_or_default() as u64 % PLACES;
         // A restarted daemon has forgotten old record numbers, but its peers have not. Using the generation keeps new
         // numbers higher.
-        let life = self.life.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
+        let life = self.incarnation.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
         let number = (((self.maintenance.number / PLACES).max(life) + 1) * PLACES + place).min(NUMBER_MAX);
         let echo_ms = ms32(self.maintenance.echo.since(self.clock.now));
-        self.put_in_force(Pause { number, left_ms, echo_ms, groups, why }, teller);
+        self.apply_maintenance(MaintenanceRecord { number, left_ms, echo_ms, groups, why }, teller);
     }
 
     /// Returns why maintenance cannot begin: a group is moving, or a peer would ignore it. Groups that the previous
     /// maintenance `before` already covers are not checked.
-    fn keeps_from_maintenance(&self, groups: &[GroupId], before: &Maintenance) -> Option<String> {
-        if self.life.is_leaving() {
+    fn maintenance_blocker(&self, groups: &[GroupId], before: &MaintenanceState) -> Option<String> {
+        if self.incarnation.is_leaving() {
             return Some("this node is shutting down".into());
         }
-        if !self.life.hands.up {
+        if !self.incarnation.hands.up {
             return Some("the daemon is not ready to manage resources; try again in a moment".into());
         }
-        if self.asks.restart.is_some() {
+        if self.requests.restart.is_some() {
             return Some("this node is being restarted; try again when it is back".into());
         }
         for peer in self.peers.values().filter(|peer| peer.is_alive()) {
             let name = &peer.name;
-            if peer.life.dialect == Dialect::Heartbeat {
+            if peer.incarnation.protocol == PeerProtocol::Heartbeat {
                 return Some(format!(
                     "{name} runs legacy Heartbeat, which ignores maintenance and would take over; stop \
                      Heartbeat on {name} first, or replace it with Systole"
                 ));
             }
-            if peer.away.is_some() {
+            if peer.restart.is_some() {
                 return Some(format!("{name} is being restarted; try again when it is back"));
             }
         }
         let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
-        let named = |group: &Group| groups.is_empty() || groups.contains(&group.settings.id);
-        let concerned = |group: &&Group| named(group) && !before.covers(group.settings.id);
+        let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
+        let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
         // A `Want` claim whose start is blocked for good does not count as a move in progress.
-        let vain = |index| matches!(safety::examine(self, index), Err(doubt) if !doubt.is_passing());
+        let vain = |index| matches!(safety::examine(self, index), Err(doubt) if !doubt.is_transient());
         for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
             let id = group.settings.id;
             let label = group.settings.label();
-            let waits = group.here() == ClaimState::Want && vain(index);
-            let here = moves(group.here()) && !waits || group.job.is_some();
+            let waits = group.claim_state() == ClaimState::Want && vain(index);
+            let here = moves(group.claim_state()) && !waits || group.job.is_some();
             if here || self.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
                 return Some(format!(
                     "{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"
                 ));
             }
-            if let Some(rival) = group.hold().and_then(|hold| hold.rival.as_ref()) {
+            if let Some(rival) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
                 return Some(format!("{label} also runs on {rival}; see `{ShowStatus}`, then try again"));
             }
         }
@@ -195,16 +198,18 @@ impl Cluster {
 
     /// Answers a maintenance request once all peers have confirmed. Restores the previous state on a timeout, or if a
     /// group begins to move.
-    pub(crate) fn settle_halt(&mut self) {
-        let Some(Halt { id, number, asked, living, before }) = self.asks.halt.clone() else { return };
+    pub(crate) fn reconcile_maintenance_request(&mut self) {
+        let Some(PendingMaintenance { id, number, asked, living, before }) = self.requests.maintenance.clone() else {
+            return;
+        };
         if self.maintenance.number != number {
-            self.asks.halt = None;
+            self.requests.maintenance = None;
             let why = format!("another command changed the maintenance at the same time; see `{ShowStatus}`");
-            return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
+            return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
-        let missing =
-            asked_ones().find(|peer| !peer.is_alive() || !peer.life.proof.given || !self.goes_by_our_pause(peer));
+        let missing = asked_ones()
+            .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.follows_our_maintenance(peer));
         let late = || {
             let name = &missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?.name;
             Some(format!(
@@ -213,28 +218,28 @@ impl Cluster {
                 CONFIRMED_WITHIN.as_secs()
             ))
         };
-        if let Some(why) = self.keeps_from_maintenance(&self.maintenance.groups, &before).or_else(late) {
-            self.asks.halt = None;
-            self.put_back(before);
-            return self.outbox.push(Output::Answer { id, answer: Answer::Refused { why } });
+        if let Some(why) = self.maintenance_blocker(&self.maintenance.groups, &before).or_else(late) {
+            self.requests.maintenance = None;
+            self.restore_maintenance(before);
+            return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
-            self.asks.halt = None;
-            let answer = Answer::Done { said: self.promise() };
+            self.requests.maintenance = None;
+            let answer = ClusterResponse::Done { said: self.maintenance_confirmation() };
             self.outbox.push(Output::Answer { id, answer });
-            self.tell_of_maintenance(MaintenanceStep::Begun, false);
+            self.emit_maintenance_event(MaintenanceStep::Begun, false);
         }
     }
 
-    fn put_back(&mut self, before: Maintenance) {
+    fn restore_maintenance(&mut self, before: MaintenanceState) {
         let left_ms = ms32(before.until.since(self.clock.now));
         let left_ms = if before.is_on() { left_ms } else { 0 };
         let groups = if before.is_on() { before.groups } else { self.maintenance.groups.clone() };
-        self.say_pause(left_ms, groups, before.why, Teller::Later);
+        self.publish_maintenance(left_ms, groups, before.why, NotifyingNode::Later);
     }
 
     /// Builds the confirmation for the operator, which warns that failover is paused.
-    fn promise(&self) -> String {
+    fn maintenance_confirmation(&self) -> String {
         let indexes = self.maintenance.groups.iter().filter_map(|id| self.index_of(*id));
         let labels: Vec<&str> = indexes.map(|index| self.groups[index].settings.label()).collect();
         let what = if labels.is_empty() { "all groups".to_owned() } else { labels.join(", ") };
@@ -246,32 +251,36 @@ impl Cluster {
         format!(
             "restarts and failover of {what} are paused for {}{unheard}: a node that fails in that time is NOT \
              taken over; to end maintenance early, run: {EndMaintenance}",
-            span(self.maintenance.until.since(self.clock.now))
+            format_duration(self.maintenance.until.since(self.clock.now))
         )
     }
 
     /// Returns a refusal if the request would move a group that is under maintenance.
-    pub(crate) fn refuses_to_move(&self, ask: &Ask) -> Option<Answer> {
+    pub(crate) fn refuses_to_move(&self, ask: &ClusterRequest) -> Option<ClusterResponse> {
         let which = match ask {
-            Ask::Standby { which } | Ask::Takeover { which } => orders::matching(self, *which, |_, _| true),
-            Ask::TakeoverNow | Ask::AcceptLoss => orders::matching(self, crate::Which::All, |_, _| true),
-            Ask::Move { group, .. } => {
+            ClusterRequest::Standby { which } | ClusterRequest::Takeover { which } => {
+                orders::matching(self, *which, |_, _| true)
+            }
+            ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => {
+                orders::matching(self, crate::GroupSelection::All, |_, _| true)
+            }
+            ClusterRequest::Move { group, .. } => {
                 (0..self.groups.len()).filter(|index| self.groups[*index].settings.key == *group).collect()
             }
             _ => return None,
         };
         let group = which.into_iter().map(|index| &self.groups[index]).find(|g| self.is_maintained(g.settings.id))?;
-        let left = span(self.maintenance.until.since(self.clock.now));
+        let left = format_duration(self.maintenance.until.since(self.clock.now));
         let why = format!(
             "maintenance is on for another {left}, so {} cannot be moved; to end it, run: {EndMaintenance}",
             group.settings.label()
         );
-        Some(Answer::Refused { why })
+        Some(ClusterResponse::Refused { why })
     }
 }
 
 /// Formats a duration with its two largest units.
-fn span(of: Duration) -> String {
+fn format_duration(of: Duration) -> String {
     let s = of.as_millis().div_ceil(1000);
     match (s / 3600, s % 3600 / 60, s % 60) {
         (0, 0, s) => format!("{s} s"),

@@ -10,19 +10,19 @@ fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
-fn period(on: Option<&str>, for_s: u64, exact: bool) -> Period {
-    Period { on: on.map(node), for_ms: for_s * 1000, exact }
+fn period(on: Option<&str>, for_s: u64, exact: bool) -> UptimePeriod {
+    UptimePeriod { on: on.map(node), for_ms: for_s * 1000, exact }
 }
 
 /// Simulates a failure of the group at second `s`, followed by a start on the node `on`.
-fn restart(track: &mut Track, on: &str, s: u64) {
-    track.is_down(Some(&node(on)), at(s), |_| End { at: at(s), failed: true });
+fn restart(track: &mut UptimeTracker, on: &str, s: u64) {
+    track.is_down(Some(&node(on)), at(s), |_| RunEnd { at: at(s), failed: true });
     track.runs(&node(on), at(s));
 }
 
 #[test]
 fn a_failure_loop_is_one_period_until_a_run_outlasts_the_others() {
-    let mut track = Track::default();
+    let mut track = UptimeTracker::default();
     for s in [0, 100, 102] {
         restart(&mut track, "a", s);
         assert_eq!(track.period(at(s + 1)), Some(period(Some("a"), 1, true)));
@@ -44,18 +44,18 @@ fn a_failure_loop_is_one_period_until_a_run_outlasts_the_others() {
 
 #[test]
 fn a_recalled_period_goes_on_only_if_the_group_ran_on() {
-    let mut kept = Track::default();
-    kept.recall(period(Some("a"), 7200, true), at(10));
+    let mut kept = UptimeTracker::default();
+    kept.restore(period(Some("a"), 7200, true), at(10));
     let mut gone = kept.clone();
     assert!(kept.runs(&node("a"), at(20)));
     assert_eq!(kept.period(at(20)), Some(period(Some("a"), 7210, true)));
-    gone.is_down(None, at(20), |_| End { at: at(0), failed: false });
+    gone.is_down(None, at(20), |_| RunEnd { at: at(0), failed: false });
     assert_eq!(gone.period(at(25)), Some(period(None, 5, false)));
 }
 
 #[test]
 fn a_peer_is_believed_where_it_knows_more() {
-    let mut track = Track::default();
+    let mut track = UptimeTracker::default();
     track.runs(&node("b"), at(0));
     for (theirs, believed) in [
         (period(None, 50, true), false),
@@ -66,7 +66,7 @@ fn a_peer_is_believed_where_it_knows_more() {
         (period(Some("b"), 9999, false), false),
         (period(Some("b"), 3, true), true),
     ] {
-        track.hear(theirs.clone(), at(10));
+        track.merge(theirs.clone(), at(10));
         assert_eq!(track.period(at(10)).as_ref() == Some(&theirs), believed, "{theirs:?}");
     }
 }

@@ -1,21 +1,21 @@
 //! Tests of the receive window with ordered, reordered, duplicate, late and lost messages.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-use super::{Place, Requests, Series};
-use crate::clock::Clock;
+use super::{ReceiveWindow, RetransmitRequests, SequencePosition};
+use crate::clock::CoreClock;
 use crate::names::Sequence;
 use crate::time::Moment;
 
-fn by(ms: u64) -> Clock {
-    Clock::starting(at(ms))
+fn by(ms: u64) -> CoreClock {
+    CoreClock::starting(at(ms))
 }
 
 fn at(ms: u64) -> Moment {
     Moment::from_ms(1_000 + ms)
 }
 
-fn series(numbers: impl IntoIterator<Item = u64>) -> Series {
-    let mut series = Series::default();
+fn series(numbers: impl IntoIterator<Item = u64>) -> ReceiveWindow {
+    let mut series = ReceiveWindow::default();
     for n in numbers {
         series.count(Sequence(n), at(0));
     }
@@ -27,23 +27,24 @@ fn all(numbers: impl IntoIterator<Item = u64>) -> Vec<Sequence> {
 }
 
 #[test]
-fn the_first_number_of_a_life_may_be_any_and_nothing_before_it_is_missing() {
+fn window_can_start_at_any_sequence_number() {
     let series = series([4711]);
     assert_eq!((series.last(), series.is_complete()), (Sequence(4711), true));
-    assert_eq!(series.place(Sequence(4710)), Place::Repeated);
+    assert_eq!(series.place(Sequence(4710)), SequencePosition::Repeated);
 }
 
 #[test]
 fn each_number_counts_once_in_whatever_order_it_comes() {
     let mut series = series([1, 2]);
-    let places: Vec<Place> = [4, 3, 3, 4, 2, 5].into_iter().map(|n| series.count(Sequence(n), at(0))).collect();
-    use Place::{Late, Next, Repeated};
+    let places: Vec<SequencePosition> =
+        [4, 3, 3, 4, 2, 5].into_iter().map(|n| series.count(Sequence(n), at(0))).collect();
+    use SequencePosition::{Late, Next, Repeated};
     assert_eq!(places, [Next, Late, Repeated, Repeated, Repeated, Next]);
 }
 
 #[test]
 fn every_tenth_number_is_acknowledged_at_the_trigger() {
-    let mut series = Series::default();
+    let mut series = ReceiveWindow::default();
     let mut acks = Vec::new();
     for n in 1..=30 {
         series.count(Sequence(n), at(0));
@@ -75,7 +76,7 @@ fn an_acknowledgement_never_goes_below_the_first_number_heard() {
 fn missing_numbers_are_asked_for_after_100_ms_and_then_every_250_ms() {
     let mut series = series([1, 4]);
     assert_eq!(series.next_request(), Some(at(100)));
-    assert_eq!(series.requests(&by(99)), Requests::default());
+    assert_eq!(series.requests(&by(99)), RetransmitRequests::default());
     let first = series.requests(&by(100));
     assert_eq!((first.ask, first.lost), (all([2, 3]), vec![(Sequence(2), Sequence(3))]));
     assert_eq!(series.next_request(), Some(at(350)));
@@ -92,7 +93,7 @@ fn missing_numbers_are_asked_for_after_100_ms_and_then_every_250_ms() {
 fn an_inverted_pair_is_never_asked_for() {
     let mut series = series([1, 3]);
     series.count(Sequence(2), at(20));
-    assert_eq!(series.requests(&by(100)), Requests::default());
+    assert_eq!(series.requests(&by(100)), RetransmitRequests::default());
     assert!(!series.became_complete());
 }
 
@@ -106,23 +107,23 @@ fn many_missing_numbers_are_asked_for_in_portions() {
 }
 
 #[test]
-fn more_than_250_lost_at_once_begin_the_count_anew() {
+fn losing_more_than_250_messages_resets_the_window() {
     let mut kept = series([1, 252]);
-    assert_eq!(kept.place(Sequence(2)), Place::Late);
+    assert_eq!(kept.place(Sequence(2)), SequencePosition::Late);
     kept.count(Sequence(600), at(0));
     assert!(kept.is_complete(), "347 lost: none of them is waited for, nor those before");
-    assert_eq!(kept.place(Sequence(2)), Place::Repeated);
+    assert_eq!(kept.place(Sequence(2)), SequencePosition::Repeated);
     assert_eq!(kept.last(), Sequence(600));
 }
 
 #[test]
 fn the_window_keeps_the_newest_250() {
-    let mut series = Series::default();
+    let mut series = ReceiveWindow::default();
     for n in (2..=600).step_by(2) {
         series.count(Sequence(n), at(0));
     }
-    assert_eq!(series.place(Sequence(99)), Place::Repeated);
-    assert_eq!(series.place(Sequence(101)), Place::Late);
+    assert_eq!(series.place(Sequence(99)), SequencePosition::Repeated);
+    assert_eq!(series.place(Sequence(101)), SequencePosition::Late);
 }
 
 #[test]
@@ -140,7 +141,7 @@ fn a_number_that_never_comes_is_given_up_after_ten_seconds() {
     let mut asked = 0;
     let mut gone = Vec::new();
     while let Some(when) = series.next_request() {
-        let requests = series.requests(&Clock::starting(when));
+        let requests = series.requests(&CoreClock::starting(when));
         asked += requests.ask.len();
         gone.extend(requests.gone);
     }
@@ -150,6 +151,6 @@ fn a_number_that_never_comes_is_given_up_after_ten_seconds() {
 #[test]
 fn numbers_at_the_end_of_the_range_do_no_harm() {
     let mut series = series([u64::MAX - 1, u64::MAX]);
-    assert_eq!(series.place(Sequence(u64::MAX)), Place::Repeated);
+    assert_eq!(series.place(Sequence(u64::MAX)), SequencePosition::Repeated);
     assert_eq!(series.due_ack(5), Some(Sequence(u64::MAX)));
 }

@@ -2,21 +2,21 @@
 
 use crate::question::{ChallengeStep, StoreFault};
 use crate::time::Moment;
-use crate::vote::{Challenge, Response};
+use crate::vote::{ChallengeResponse, StoreChallenge};
 use serde::{Deserialize, Serialize};
 
 /// After a fault, this many challenges in a row must pass. A mount with a cache passes one whenever the cache expires.
 const PASSES: u8 = 3;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(in crate::voices) struct Challenges {
+pub(in crate::voices) struct ChallengeState {
     /// The request in progress, and when it was sent.
     pub(in crate::voices) asked: Option<(ChallengeStep, Moment)>,
     /// The newest challenge of this node, and whether its result is still open.
-    pub(in crate::voices) posted: Option<(Challenge, bool)>,
+    pub(in crate::voices) posted: Option<(StoreChallenge, bool)>,
     pub(in crate::voices) posted_at: Option<Moment>,
     /// The result for the newest challenge of the peer.
-    pub(in crate::voices) response: Option<Response>,
+    pub(in crate::voices) response: Option<ChallengeResponse>,
     /// When a verification last ended without a result. The retry delay counts from here.
     pub(in crate::voices) unverified_at: Option<Moment>,
     /// When a challenge of this node, and one of the peer, has last passed.
@@ -28,7 +28,7 @@ pub(in crate::voices) struct Challenges {
     pub(in crate::voices) error: Option<String>,
 }
 
-impl Challenges {
+impl ChallengeState {
     /// Discards earlier results, after the store has lost its content.
     pub(in crate::voices) fn void(&mut self) {
         (self.posted, self.posted_at, self.own_passed) = (None, None, None);

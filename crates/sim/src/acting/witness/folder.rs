@@ -1,44 +1,51 @@
 //! A simulated witness store: each numbered entry can be created only once, and responses may be late or lost.
 
-use super::Errand;
+use super::WitnessTraffic;
 use crate::clock::{MS, SECOND};
-use crate::world::World;
+use crate::world::SimWorld;
 use std::collections::BTreeMap;
-use systole_core::right::{Line, Right};
-use systole_core::vote::{Challenge, Seat};
-use systole_core::{ChallengeResult, ChallengeStep, Creation, GroupId, Input, Made, Newest, Reply, StoreFault};
+use systole_core::right::{GrantTerm, WriteGrant};
+use systole_core::vote::{NodeIndex, StoreChallenge};
+use systole_core::{
+    ChallengeResult, ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, StoreFault, StoreHead,
+};
 
 /// The timeout of a request.
 const DEADLINE_NS: u64 = 10 * SECOND;
 /// The retransmission delay of the connection.
-const AGAIN_NS: u64 = 200 * MS;
+const RETRANSMIT_NS: u64 = 200 * MS;
 
 #[derive(Debug, Clone)]
-pub(super) struct Folder {
-    newest: Newest,
+pub(super) struct SimStore {
+    newest: StoreHead,
     /// The node that created the newest entry, and whether that entry votes its peer dead.
     maker: Option<(usize, bool)>,
-    lines: BTreeMap<GroupId, Line>,
+    lines: BTreeMap<GroupId, GrantTerm>,
     /// The newest challenge of each node.
-    challenges: BTreeMap<usize, Challenge>,
+    challenges: BTreeMap<usize, StoreChallenge>,
 }
 
-impl Folder {
-    pub(super) fn marked(mark: u32) -> Folder {
-        Folder { newest: Newest { mark, number: 0 }, maker: None, lines: BTreeMap::new(), challenges: BTreeMap::new() }
+impl SimStore {
+    pub(super) fn marked(mark: u32) -> SimStore {
+        SimStore {
+            newest: StoreHead { identity: mark, number: 0 },
+            maker: None,
+            lines: BTreeMap::new(),
+            challenges: BTreeMap::new(),
+        }
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Request {
+pub(crate) struct SimStoreRequest {
     hands_life: u64,
     until: u64,
-    wish: Wish,
+    wish: SimStoreOperation,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Wish {
-    Row(Option<Creation>),
+pub(crate) enum SimStoreOperation {
+    Row(Option<NewStoreEntry>),
     /// Requests the write grant of this replica for this term.
     Right(GroupId, u64),
     Challenge(ChallengeStep),
@@ -54,37 +61,44 @@ enum SimStoreError {
     Fault(StoreFault),
 }
 
-impl World {
-    pub(crate) fn ask_folder(&mut self, node: usize, wish: Wish) {
-        let request = Request { hands_life: self.nodes[node].hands_life, until: self.now + DEADLINE_NS, wish };
-        let way = MS + self.way_to_witness();
-        self.send_errand(node, way, Errand::Request(request));
+impl SimWorld {
+    pub(crate) fn request_store(&mut self, node: usize, wish: SimStoreOperation) {
+        let request =
+            SimStoreRequest { hands_life: self.nodes[node].hands_incarnation, until: self.now + DEADLINE_NS, wish };
+        let way = MS + self.witness_latency();
+        self.schedule_witness_traffic(node, way, WitnessTraffic::Request(request));
     }
 
-    pub(super) fn reach_folder(&mut self, node: usize, request: Request) {
-        let reply = |reply| Errand::Reply(request.hands_life, Input::Reply(reply));
+    pub(super) fn deliver_store_request(&mut self, node: usize, request: SimStoreRequest) {
+        let reply = |reply| WitnessTraffic::Reply(request.hands_life, Input::Reply(reply));
         let failed = |why: &str| match request.wish {
-            Wish::Row(_) => Reply::Folder { answer: Err(why.into()) },
-            Wish::Right(copy, _) => Reply::Right { copy, line: None },
-            Wish::Challenge(_) => Reply::Challenged { result: ChallengeResult::Error(why.into()) },
+            SimStoreOperation::Row(_) => NetworkResponse::Store { answer: Err(why.into()) },
+            SimStoreOperation::Right(copy, _) => NetworkResponse::Grant { copy, line: None },
+            SimStoreOperation::Challenge(_) => {
+                NetworkResponse::Challenged { result: ChallengeResult::Error(why.into()) }
+            }
         };
-        if !self.reaches_witness(node) || self.random.chance(self.weather.loss) {
-            let gives_up = self.now >= request.until || self.nodes[node].hands_life != request.hands_life;
-            let traffic = if gives_up { reply(failed("no response")) } else { Errand::Request(request) };
-            return self.send_errand(node, AGAIN_NS, traffic);
+        if !self.reaches_witness(node) || self.random.chance(self.conditions.loss) {
+            let gives_up = self.now >= request.until || self.nodes[node].hands_incarnation != request.hands_life;
+            let traffic = if gives_up { reply(failed("no response")) } else { WitnessTraffic::Request(request) };
+            return self.schedule_witness_traffic(node, RETRANSMIT_NS, traffic);
         }
         self.swap_cache(node);
         let answer = match request.wish {
-            Wish::Row(create) => {
-                Reply::Folder { answer: self.folder_answers(node, create).map_err(|error| error.to_string()) }
+            SimStoreOperation::Row(create) => {
+                NetworkResponse::Store { answer: self.store_lease(node, create).map_err(|error| error.to_string()) }
             }
-            Wish::Right(copy, number) => Reply::Right { copy, line: self.folder_grants(node, copy, number) },
-            Wish::Challenge(step) => Reply::Challenged { result: self.folder_challenges(node, step) },
+            SimStoreOperation::Right(copy, number) => {
+                NetworkResponse::Grant { copy, line: self.store_grant(node, copy, number) }
+            }
+            SimStoreOperation::Challenge(step) => {
+                NetworkResponse::Challenged { result: self.store_challenge(node, step) }
+            }
         };
         self.swap_cache(node);
-        let lost = self.witness.ailments.mute > 0 && self.random.chance(500);
-        let way = MS + self.way_to_witness();
-        self.send_errand(node, way, reply(if lost { failed("the connection was lost") } else { answer }));
+        let lost = self.witness.faults.mute > 0 && self.random.chance(500);
+        let way = MS + self.witness_latency();
+        self.schedule_witness_traffic(node, way, reply(if lost { failed("the connection was lost") } else { answer }));
     }
 
     /// Swaps the store with the second node's cached view. A second call swaps them back.
@@ -94,8 +108,8 @@ impl World {
         }
     }
 
-    fn folder_challenges(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
-        let (ailments, challenges) = (&self.witness.ailments, &mut self.witness.folder.challenges);
+    fn store_challenge(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
+        let (ailments, challenges) = (&self.witness.faults, &mut self.witness.folder.challenges);
         if ailments.full > 0 {
             return ChallengeResult::Error(SimStoreError::Full.to_string());
         }
@@ -107,7 +121,7 @@ impl World {
                 return ChallengeResult::Failed(StoreFault::ForeignWriter);
             }
             let number = challenges.get(&node).map_or(0, |newest| newest.number) + 1;
-            let challenge = Challenge { number, value: self.random.number() as u32 };
+            let challenge = StoreChallenge { number, value: self.random.number() as u32 };
             challenges.insert(node, challenge);
             return ChallengeResult::Posted(challenge);
         };
@@ -118,42 +132,46 @@ impl World {
         }
     }
 
-    fn folder_grants(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, Line)> {
-        let seat = Seat::of(self.plan.name(node), &self.nodes[node].settings.nodes);
-        let is_writable = self.witness.ailments.full == 0 && self.witness.ailments.loses_writes == 0;
+    fn store_grant(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, GrantTerm)> {
+        let seat = NodeIndex::of(self.plan.name(node), &self.nodes[node].settings.nodes);
+        let is_writable = self.witness.faults.full == 0 && self.witness.faults.loses_writes == 0;
         if !is_writable {
             return None;
         }
         let folder = &mut self.witness.folder;
-        let line = folder.lines.entry(copy).or_insert(Line::UNKNOWN);
+        let line = folder.lines.entry(copy).or_insert(GrantTerm::UNKNOWN);
         if line.number < number {
-            *line = Line { number, right: Right::Of(seat) };
+            *line = GrantTerm { number, grant: WriteGrant::Of(seat) };
         }
-        Some((folder.newest.mark, *line))
+        Some((folder.newest.identity, *line))
     }
 
-    fn folder_answers(&mut self, node: usize, create: Option<Creation>) -> Result<(Newest, Made), SimStoreError> {
+    fn store_lease(
+        &mut self,
+        node: usize,
+        create: Option<NewStoreEntry>,
+    ) -> Result<(StoreHead, EntryOrigin), SimStoreError> {
         let witness = &mut self.witness;
-        let (folder, agreeable) = (&mut witness.folder, witness.ailments.agreeable > 0);
-        if witness.ailments.full > 0 {
+        let (folder, agreeable) = (&mut witness.folder, witness.faults.agreeable > 0);
+        if witness.faults.full > 0 {
             return Err(SimStoreError::Full);
         }
-        if witness.ailments.shared > 0 {
+        if witness.faults.shared > 0 {
             (folder.newest.number, folder.maker) = (folder.newest.number + 1, None);
             witness.misled = true;
         }
         match create {
-            Some(_) if witness.ailments.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
+            Some(_) if witness.faults.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
             // Every check tries to create the same file twice.
             None if agreeable => return Err(SimStoreError::NotAtomic),
-            Some(Creation { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
+            Some(NewStoreEntry { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
                 witness.misled |= number == folder.newest.number;
                 (folder.newest.number, folder.maker) = (number, Some((node, out)));
-                return Ok((folder.newest, Made::AsAsked));
+                return Ok((folder.newest, EntryOrigin::AsAsked));
             }
             _ => {}
         }
         let against = folder.maker.is_some_and(|(maker, out)| maker != node && out);
-        Ok((folder.newest, if against { Made::Against } else { Made::Otherwise }))
+        Ok((folder.newest, if against { EntryOrigin::Against } else { EntryOrigin::Otherwise }))
     }
 }

@@ -8,7 +8,7 @@ fn number(life: u64, number: u64) -> (Generation, Sequence) {
 
 #[test]
 fn late_ones_find_their_place_and_the_oldest_are_forgotten() {
-    let mut numbers = Numbers::default();
+    let mut numbers = SequenceMap::default();
     for n in [3, 5, 4, 5] {
         numbers.note(number(1, n), n * 10);
     }

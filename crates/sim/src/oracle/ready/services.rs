@@ -1,14 +1,14 @@
 //! Simulates service probes and standby checks with the daemon's own evaluation code, and compares their verdict with
 //! the actual state.
 
-use crate::oracle::{Invariant, Violation};
-use crate::world::World;
+use crate::oracle::{Invariant, InvariantViolation};
+use crate::world::SimWorld;
 use std::collections::BTreeMap;
-use systole_core::readiness::Health;
-use systole_core::readiness::service::{ProbeSeries, ProvenTargets, Response, Target};
+use systole_core::readiness::SafeguardHealth;
+use systole_core::readiness::service::{ProbeSeries, ProvenTargets, ServiceResponse, ServiceTarget};
 use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 
-const PORT: Target = Target::Port(80);
+const PORT: ServiceTarget = ServiceTarget::Port(80);
 
 /// The evidence of all nodes.
 #[derive(Debug, Default)]
@@ -20,34 +20,38 @@ pub(super) struct ServiceChecks {
 
 impl ServiceChecks {
     /// Runs one round of checks on every standby. False if one of them reports a problem.
-    pub(super) fn pass(&mut self, world: &World) -> bool {
+    pub(super) fn pass(&mut self, world: &SimWorld) -> bool {
         active_nodes(world).into_iter().all(|(group, active)| {
             let mut standbys = (0..world.nodes.len()).filter(|node| *node != active);
             standbys.all(|node| self.probe(world, node, group, active) && self.inspect(world, node, group))
         })
     }
 
-    fn probe(&mut self, world: &World, standby: usize, group: usize, active: usize) -> bool {
-        let manners = |node: usize| world.nodes[node].resources[group].manners;
+    fn probe(&mut self, world: &SimWorld, standby: usize, group: usize, active: usize) -> bool {
+        let manners = |node: usize| world.nodes[node].resources[group].faults;
         let (address, port) = match manners(active) {
-            theirs if theirs.unreachable + manners(standby).unreachable > 0 => (Response::Silent, Response::Silent),
-            theirs if theirs.port_refuses > 0 => (Response::Open, Response::Refused),
-            _ => (Response::Open, Response::Open),
+            theirs if theirs.unreachable + manners(standby).unreachable > 0 => {
+                (ServiceResponse::Silent, ServiceResponse::Silent)
+            }
+            theirs if theirs.port_refuses > 0 => (ServiceResponse::Open, ServiceResponse::Refused),
+            _ => (ServiceResponse::Open, ServiceResponse::Open),
         };
         let series = self.series.entry((standby, group, active)).or_default();
-        series.record(Target::Address, address);
+        series.record(ServiceTarget::Address, address);
         series.record(PORT, port);
         // Every seed boots without a fault, so both targets have answered.
         let mut proven = ProvenTargets::default();
-        for results in [vec![(Target::Address, Response::Open), (PORT, Response::Open)], series.results()] {
+        for results in
+            [vec![(ServiceTarget::Address, ServiceResponse::Open), (PORT, ServiceResponse::Open)], series.results()]
+        {
             proven.learn(&results, &world.nodes[active].name);
         }
-        proven.health(&series.results()) != Health::Failed
+        proven.health(&series.results()) != SafeguardHealth::Failed
     }
 
-    fn inspect(&mut self, world: &World, standby: usize, group: usize) -> bool {
+    fn inspect(&mut self, world: &SimWorld, standby: usize, group: usize) -> bool {
         let (evidence, subject) = (self.standbys.entry(standby).or_default(), format!("group {group}"));
-        let cannot_start = world.nodes[standby].resources[group].manners.start_fails > 0;
+        let cannot_start = world.nodes[standby].resources[group].faults.start_fails > 0;
         evidence.record(StandbyFault::CannotStart, &subject, cannot_start.then_some("its preflight check fails"));
         evidence.record(StandbyFault::Stray, &subject, is_stray(world, standby, group).then_some("it runs here too"));
         evidence.check(&world.nodes[standby].name, None).is_healthy()
@@ -55,30 +59,30 @@ impl ServiceChecks {
 }
 
 /// Each group that is held, with its node.
-pub(super) fn active_nodes(world: &World) -> Vec<(usize, usize)> {
+pub(super) fn active_nodes(world: &SimWorld) -> Vec<(usize, usize)> {
     let holder = |group: usize| Some((group, world.nodes.iter().position(|node| node.resources[group].holds)?));
     (0..world.plan.groups().len()).filter_map(holder).collect()
 }
 
-fn is_stray(world: &World, node: usize, group: usize) -> bool {
+fn is_stray(world: &SimWorld, node: usize, group: usize) -> bool {
     let resource = &world.nodes[node].resources[group];
-    resource.manners.stray > 0 && !resource.holds && !world.is_warm(group)
+    resource.faults.stray > 0 && !resource.holds && !world.is_warm(group)
 }
 
 /// In a cluster that is fine, clients reach each service, it runs once, and they could reach each standby. A port that would
 /// refuse on a standby shows only after a move, so it is not demanded.
-pub(super) fn demand_service(world: &mut World) -> Result<(), Violation> {
+pub(super) fn demand_service(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     for (group, active) in active_nodes(world) {
         for node in 0..world.nodes.len() {
-            let problem = match world.nodes[node].resources[group].manners {
+            let problem = match world.nodes[node].resources[group].faults {
                 manners if manners.unreachable > 0 => "is cut off from its clients",
                 manners if manners.port_refuses > 0 && node == active => "refuses its clients",
                 _ if is_stray(world, node, group) => "runs a second time",
                 _ => continue,
             };
             let what = format!("all nodes are fine, and group {group} {problem} on {}", world.nodes[node].name);
-            world.oracle.break_rule(Invariant::V4, world.now, what);
+            world.oracle.violate(Invariant::V4, world.now, what);
         }
     }
-    world.look()
+    world.check_invariants()
 }

@@ -25,7 +25,7 @@ fn switchover_is_recorded_as_planned() {
 #[test]
 fn takeover_from_a_silent_peer_is_recorded() {
     let mut world = quiet(2);
-    world.pause(0, 60 * SECOND);
+    world.stall(0, 60 * SECOND);
     world.run(30 * SECOND).unwrap();
     assert!(world.oracle.watches[1].sleepers.contains_key(&0));
 }
@@ -33,7 +33,7 @@ fn takeover_from_a_silent_peer_is_recorded() {
 #[test]
 fn move_from_a_blocked_port_is_recorded() {
     let mut world = quiet(2);
-    world.trouble(Trouble::Port { node: 0, link: 0 }, true);
+    world.set_fault(LastingFault::Port { node: 0, link: 0 }, true);
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[1].resources[0].holds && world.cut_off > 0);
 }

@@ -1,22 +1,22 @@
 //! Tests of the promises to operators: that a service is healthy (L14), and that it stays where they moved it (S10).
 use super::*;
-use systole_core::Condition;
+use systole_core::GroupCondition;
 
 #[test]
-fn a_dead_service_that_is_called_well_for_longer_than_noticing_takes_is_found() {
+fn dead_service_reported_healthy_for_too_long_is_found() {
     let mut world = quiet(2);
     world.service_fails(0, 0);
     world.run(30 * SECOND).unwrap();
     assert!(world.nodes[0].resources[0].down.is_none(), "hands has seen it, and it was started again");
     // This failure is not reported to the core.
     let resource = &mut world.nodes[0].resources[0];
-    (resource.found, resource.down) = (Condition::Partial, Some(7));
+    (resource.found, resource.down) = (GroupCondition::Partial, Some(7));
     world.run(20 * SECOND).unwrap();
     assert_eq!(world.run(5 * SECOND).unwrap_err().invariant, Invariant::L14);
     // Repeat this for the warm service of the standby, which a failover relies on.
     let mut world = quiet(2);
     world.plan.settings.iter_mut().for_each(|settings| settings.groups[0].warm = true);
-    let mut world = World::new(world.plan, 1, false);
+    let mut world = SimWorld::new(world.plan, 1, false);
     (0..2).for_each(|node| world.boot(node));
     world.run(20 * SECOND).unwrap();
     let standby = world.nodes.iter_mut().map(|node| &mut node.resources[0]).find(|r| !r.holds && r.is_ready());
@@ -29,7 +29,7 @@ fn a_group_that_leaves_where_a_person_has_put_it_is_found() {
     let back = |moved: bool| {
         let mut world = quiet(2);
         world.plan.settings.iter_mut().for_each(|settings| settings.failback = Failback::On);
-        let mut world = World::new(world.plan, 1, false);
+        let mut world = SimWorld::new(world.plan, 1, false);
         (0..2).for_each(|node| world.boot(node));
         world.run(20 * SECOND).unwrap();
         if moved {

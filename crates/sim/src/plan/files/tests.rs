@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::run::play;
-use crate::script::{Ending, Script, read as read_acts};
+use crate::script::{ScriptEnding, SimScript, read as read_acts};
 use std::time::Duration;
 
 const HA_CF: &str = "keepalive 2\ndeadtime 10\nwarntime 6\ninitdead 60\nudpport 694\nbcast eth0\nucast eth0 10.0.0.2\n\
@@ -13,13 +13,17 @@ const HARESOURCES: &str = "nico.test.local IPaddr2::192.168.1.236/24/eth0:0 apac
 
 #[test]
 fn the_files_of_the_tutorial_become_a_cluster() {
-    let plan = Plan::from_files(HA_CF, HARESOURCES).unwrap();
+    let plan = ClusterPlan::from_files(HA_CF, HARESOURCES).unwrap();
     let names: Vec<_> = plan.settings.iter().map(|s| s.me.as_str()).collect();
     assert_eq!(names, ["nico.test.local", "dracofeu"]);
     let link = |name: &str, medium| (LinkName(name.into()), medium);
     assert_eq!(
         plan.links,
-        [link("eth0", Medium::Lan), link("eth1", Medium::Lan), link("/dev/ttyS0", Medium::Serial { baud: 19_200 })]
+        [
+            link("eth0", SimLinkKind::Lan),
+            link("eth1", SimLinkKind::Lan),
+            link("/dev/ttyS0", SimLinkKind::Serial { baud: 19_200 })
+        ]
     );
     assert_eq!(plan.timing().deadtime(), Duration::from_secs(10));
     let homes: Vec<_> = plan.groups().iter().map(|g| g.home().unwrap().as_str()).collect();
@@ -30,16 +34,16 @@ fn the_files_of_the_tutorial_become_a_cluster() {
 
 #[test]
 fn such_a_cluster_runs() {
-    let plan = Plan::from_files(HA_CF, HARESOURCES).unwrap();
+    let plan = ClusterPlan::from_files(HA_CF, HARESOURCES).unwrap();
     let acts = read_acts("0 boot nico.test.local\n1 boot dracofeu\n20 power-cut dracofeu", &plan).unwrap();
-    let report = play(&Script { dice: 1, plan, acts, ending: Ending::After { ms: 20_000 } }, true);
+    let report = play(&SimScript { dice: 1, plan, acts, ending: ScriptEnding::After { ms: 20_000 } }, true);
     assert_eq!(report.violation, None);
-    assert_eq!(report.starts, 3, "{:#?}", report.story);
+    assert_eq!(report.starts, 3, "{:#?}", report.trace);
 }
 
 #[test]
 fn files_with_faults_are_refused_with_all_of_them() {
-    let refused = Plan::from_files("node ada bob\nbcast eth0\ndeadtime x\n", "eve 10.0.0.9\n").unwrap_err();
+    let refused = ClusterPlan::from_files("node ada bob\nbcast eth0\ndeadtime x\n", "eve 10.0.0.9\n").unwrap_err();
     let said = refused.to_string();
     assert!(said.contains("ha.cf:3:10: "), "{said}");
     assert!(said.contains("haresources:1:1: "), "{said}");
@@ -48,6 +52,6 @@ fn files_with_faults_are_refused_with_all_of_them() {
 
 #[test]
 fn files_that_name_no_node_are_refused() {
-    let refused = Plan::from_files("bcast eth0\n", "").unwrap_err();
+    let refused = ClusterPlan::from_files("bcast eth0\n", "").unwrap_err();
     assert!(refused.diagnostics.iter().any(|diagnostic| diagnostic.code == "no-nodes"), "{refused}");
 }

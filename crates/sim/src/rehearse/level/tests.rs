@@ -5,28 +5,31 @@
 mod files;
 
 use super::*;
-use crate::script::{Act, Step, Trouble};
-use files::Files;
+use crate::script::{LastingFault, SimAction, TimedAction};
+use files::GeneratedFiles;
 use std::collections::BTreeSet;
-use systole_core::level::{Evidence, Raise, level};
+use systole_core::level::{LevelUpgrade, SafeguardEvidence, level};
 
 const SEEDS: usize = 20;
 /// The number of seeds if `EVERY_SEED` is set in the environment.
 const ALL_SEEDS: usize = 120;
 
-fn stage(files: &Files) -> Stage {
-    Stage::set(Plan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
+fn stage(files: &GeneratedFiles) -> RehearsalCluster {
+    RehearsalCluster::start(ClusterPlan::of(&files.read())).unwrap_or_else(|why| panic!("{why}{files}"))
 }
 
 /// The catalogue has partitions only where there is a quorum. A fence that stands in for one must survive them too.
-fn incidents(stage: &Stage) -> Vec<Incident> {
+fn incidents(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
     let mut all = stage.catalogue();
     if stage.plan().third().is_none() && stage.plan().ceiling.level() > 2 {
-        let acts = vec![Step { at_ms: 0, act: Act::Trouble { trouble: Trouble::Alone { node: 0 }, ms: None } }];
-        all.push(Incident {
+        let acts = vec![TimedAction {
+            at_ms: 0,
+            act: SimAction::Fault { trouble: LastingFault::Alone { node: 0 }, ms: None },
+        }];
+        all.push(RehearsedIncident {
             name: "partition".into(),
             what: "partition".into(),
-            kind: Kind::Split,
+            kind: IncidentKind::Split,
             acts,
             lasts_ms: None,
         });
@@ -37,22 +40,26 @@ fn incidents(stage: &Stage) -> Vec<Incident> {
 
 /// Plays most faults once instead of at several moments, which leaves time for more configurations. After a killed daemon the
 /// overlap can be so short that the moment decides, so those faults are played as `rehearse` plays them.
-fn rehearsed(stage: &Stage, seed: u64) -> Level {
+fn rehearsed(stage: &RehearsalCluster, seed: u64) -> RehearsedLevel {
     let mut rows = Vec::new();
     for incident in incidents(stage) {
-        let moments = if incident.kind == Kind::Unwatched { 1..=crate::rehearse::trial::DICE } else { seed..=seed };
-        let row = Row { runs: moments.map(|moment| stage.play(&incident, moment)).collect(), incident };
-        let decides = row.two_masters();
+        let moments = if incident.kind == IncidentKind::LinkWithoutDaemon {
+            1..=crate::rehearse::trial::RUNS_PER_INCIDENT
+        } else {
+            seed..=seed
+        };
+        let row = IncidentResult { runs: moments.map(|moment| stage.play(&incident, moment)).collect(), incident };
+        let decides = row.has_split_brain();
         rows.push(row);
         if decides {
             break;
         }
     }
-    Level::of(stage.plan(), &rows)
+    RehearsedLevel::of(stage.plan(), &rows)
 }
 
 /// Writes each possible change into ha.cf, the smallest first, and returns the first that helps in the rehearsal.
-fn rehearsed_raise(files: &Files, seed: u64) -> Option<Raise> {
+fn rehearsed_raise(files: &GeneratedFiles, seed: u64) -> Option<LevelUpgrade> {
     let safeguards = files.read().safeguards();
     let spare = spare_link(&safeguards.links);
     let changes = [(None, true), (Some(spare.clone()), false), (Some(spare), true)];
@@ -63,21 +70,21 @@ fn rehearsed_raise(files: &Files, seed: u64) -> Option<Raise> {
         }
         better.ha_cf.extend(link.iter().map(|link| text::line(link) + "\n"));
         let level = rehearsed(&stage(&better), seed).number;
-        (level > 0).then_some(Raise { link, expire, level })
+        (level > 0).then_some(LevelUpgrade { link, expire, level })
     })
 }
 
 /// The level on which both agree, or `None` if the files are a deliberate exception.
 fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
-    let files = Files::drawn(seed);
-    let stage = match Stage::set(Plan::of(&files.read())) {
+    let files = GeneratedFiles::drawn(seed);
+    let stage = match RehearsalCluster::start(ClusterPlan::of(&files.read())) {
         Ok(stage) => stage,
         // A cluster that never serves has no rehearsal to compare with. `check` must have warned about it.
         Err(_) if files.has_short_lease() => return Ok(None),
         Err(why) => return Err(format!("seed {seed}: {why}{files}")),
     };
     let safeguards = files.read().safeguards();
-    let (rule, found) = (level(&safeguards, &Evidence::default()).unwrap(), rehearsed(&stage, seed));
+    let (rule, found) = (level(&safeguards, &SafeguardEvidence::default()).unwrap(), rehearsed(&stage, seed));
     let differ = |what: String| Err(format!("seed {seed}: {what}\nrule: {rule:?}\nrehearsal: {found:?}{files}"));
     if let Some(uncounted) = files.uncounted {
         return if rule.number() <= found.number { Ok(None) } else { differ(format!("too high with {uncounted:?}")) };
@@ -88,7 +95,7 @@ fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
     let fault = text::fault(&rule.limit, &safeguards.timing);
     let is_guilty = |fault: &String| {
         let (name, acts) = stage.read(fault).unwrap();
-        stage.situation(name, acts).two_masters()
+        stage.situation(name, acts).has_split_brain()
     };
     if fault.iter().any(is_guilty) != (found.number < 2) {
         return differ(format!("the limiting fault {fault:?} causes no split brain"));
@@ -103,7 +110,7 @@ fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
 #[test]
 fn the_rule_agrees_with_the_rehearsal() {
     let seeds = if std::env::var_os("EVERY_SEED").is_some() { ALL_SEEDS } else { SEEDS };
-    let results: Vec<_> = crate::rehearse::spread(seeds, 2, |seed| compare(seed as u64), |_, _| {});
+    let results: Vec<_> = crate::rehearse::parallel_map(seeds, 2, |seed| compare(seed as u64), |_, _| {});
     let differences: Vec<&str> =
         results.iter().filter_map(|result| result.as_ref().err()).map(String::as_str).collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));

@@ -1,11 +1,11 @@
 //! Moves the cores forward in time without simulating the heartbeats in between.
 
-use super::snapshot::Snapshot;
-use crate::brain::Brain;
-use crate::node::Node;
-use crate::world::World;
+use super::snapshot::CoreSnapshot;
+use crate::brain::NodeLogic;
+use crate::node::SimNode;
+use crate::world::SimWorld;
 use std::sync::Arc;
-use systole_core::{Body, Cluster, Input, Message, Output};
+use systole_core::{Cluster, Input, Message, MessageBody, Output};
 
 /// A renewed number above this is a moment. Counters and sequence numbers are below it.
 const MOMENT_MIN: u64 = 1 << 32;
@@ -22,7 +22,7 @@ pub(super) struct Baseline {
 #[derive(Debug, Clone)]
 struct CoreState {
     node: usize,
-    snapshot: Snapshot,
+    snapshot: CoreSnapshot,
     newest_beat: u64,
 }
 
@@ -44,20 +44,20 @@ pub(super) struct Shift<'a> {
 
 impl Baseline {
     /// `None` if a core cannot be snapshotted.
-    pub(super) fn of(world: &mut World) -> Option<Baseline> {
+    pub(super) fn of(world: &mut SimWorld) -> Option<Baseline> {
         // A duplicate frame is noted without running the rules, so what they derive may be out of date.
         for node in 0..world.nodes.len() {
             if world.nodes[node].runs() {
                 world.input(node, Input::Tick);
             }
         }
-        let state = |(node, machine): (usize, &Node)| {
-            let Some(Brain::Systole(core)) = &machine.core else { return None };
+        let state = |(node, machine): (usize, &SimNode)| {
+            let Some(NodeLogic::Systole(core)) = &machine.core else { return None };
             // The first moments of a clock could be taken for counters.
             if machine.clock.shows(world.now).0 <= MOMENT_MIN + 8 * world.keepalive_ns() {
                 return None;
             }
-            Some(CoreState { node, snapshot: Snapshot::of(core).ok()?, newest_beat: core.newest_beat().0 })
+            Some(CoreState { node, snapshot: CoreSnapshot::of(core).ok()?, newest_beat: core.newest_beat().0 })
         };
         let cores = world.nodes.iter().enumerate().filter(|(_, node)| node.runs()).map(state);
         Some(Baseline { at: world.now, cores: cores.collect::<Option<_>>()? })
@@ -77,13 +77,13 @@ impl Shift<'_> {
     /// Advances the sequence numbers of a message in flight.
     pub(super) fn message(self, message: &mut Message) {
         message.sequence.iter_mut().for_each(|number| number.0 = self.sequence(number.0, 0));
-        if let Body::Status { beat: Some(beat), .. } = &mut message.body {
-            Arc::make_mut(beat).hears.iter_mut().for_each(|peer| peer.sequence.0 = self.sequence(peer.sequence.0, 0));
+        if let MessageBody::Status { beat: Some(beat), .. } = &mut message.body {
+            Arc::make_mut(beat).acks.iter_mut().for_each(|peer| peer.sequence.0 = self.sequence(peer.sequence.0, 0));
         }
     }
 }
 
-impl World {
+impl SimWorld {
     /// Jumps by `longest` keepalives, or as far as the timers of the cores allow. Returns the keepalives skipped, or `None` if the
     /// cores have changed since the baseline.
     pub(super) fn jump(&mut self, baseline: &Baseline, longest: u64) -> Option<u64> {
@@ -113,7 +113,7 @@ impl World {
         self.shift_pending(shift(reached), baseline.at);
         self.now += shift(reached).span;
         for (state, core) in current.cores.iter().zip(advanced) {
-            self.nodes[state.node].core = Some(Brain::Systole(core));
+            self.nodes[state.node].core = Some(NodeLogic::Systole(core));
             self.drain(state.node);
         }
         Some(reached)
@@ -125,14 +125,14 @@ impl World {
     /// periodic event had just happened.
     fn stays_idle(&mut self, before: &CoreState, now: &CoreState, shift: Shift<'_>) -> bool {
         let core = self.woken(now, &self.advanced(before, now, shift, true), shift);
-        let Some(after) = core.and_then(|core| Snapshot::of(&core).ok()) else { return false };
+        let Some(after) = core.and_then(|core| CoreSnapshot::of(&core).ok()) else { return false };
         let numbers = before.snapshot.state.numbers.iter().zip(&now.snapshot.state.numbers);
         after.has_shape_of(&now.snapshot)
             && numbers.zip(&after.state.numbers).all(|((before, now), after)| before != now || now == after)
     }
 
     /// The snapshot of a core with everything periodic shifted. `just_happened`: past periodic events move to the very end.
-    fn advanced(&self, before: &CoreState, now: &CoreState, shift: Shift<'_>, just_happened: bool) -> Snapshot {
+    fn advanced(&self, before: &CoreState, now: &CoreState, shift: Shift<'_>, just_happened: bool) -> CoreSnapshot {
         let clock = self.nodes[now.node].clock;
         let (from, to) = (clock.shows(self.now).0, clock.shows(self.now + shift.span).0);
         let earliest = if just_happened { to } else { 0 };
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Restores a core and wakes it at the end of the shift. `None` if it wants to do anything.
-    fn woken(&mut self, state: &CoreState, snapshot: &Snapshot, shift: Shift<'_>) -> Option<Box<Cluster>> {
+    fn woken(&mut self, state: &CoreState, snapshot: &CoreSnapshot, shift: Shift<'_>) -> Option<Box<Cluster>> {
         let mut core = Box::new(snapshot.restore().ok()?);
         self.idle.inputs += 1;
         core.handle(self.nodes[state.node].clock.shows(self.now + shift.span), Input::Tick);

@@ -2,12 +2,12 @@
 
 use super::jump::Shift;
 use super::{REPLICATION_ROUNDS, beat_of};
-use crate::acting::witness::Errand;
+use crate::acting::witness::WitnessTraffic;
 use crate::clock::SECOND;
-use crate::network::{Medium, Weather};
-use crate::parcel::Parcel;
-use crate::queue::Queue;
-use crate::world::{Happening, World};
+use crate::network::{NetworkConditions, SimLinkKind};
+use crate::parcel::InFlightFrame;
+use crate::queue::EventQueue;
+use crate::world::{ScheduledEvent, SimWorld};
 use crate::{leaders, outside};
 
 /// The effect of a jump on a pending event.
@@ -21,15 +21,15 @@ enum Treatment {
     Repeats(u64),
 }
 
-impl World {
+impl SimWorld {
     /// The earliest time at which anything but routine can happen outside the cores.
     pub(super) fn next_change(&mut self, round_trip: u64) -> u64 {
-        let restarts = self.said_last.iter().flatten().filter_map(beat_of).any(|beat| beat.back_within_ms.is_some());
-        if self.weather != Weather::default() || self.witness_is_counting(round_trip, restarts) {
+        let restarts = self.last_sent.iter().flatten().filter_map(beat_of).any(|beat| beat.back_within_ms.is_some());
+        if self.conditions != NetworkConditions::default() || self.witness_is_counting(round_trip, restarts) {
             return self.now;
         }
         let since = self.idle.baseline.as_ref().map_or(self.now, |baseline| baseline.at);
-        let queue = std::mem::replace(&mut self.queue, Queue::new());
+        let queue = std::mem::replace(&mut self.queue, EventQueue::new());
         let limits = queue.iter().filter(|(_, what)| matches!(self.treatment(what, since), Treatment::Limits));
         let next = limits.map(|(at, _)| at).min().unwrap_or(u64::MAX);
         self.queue = queue;
@@ -37,30 +37,31 @@ impl World {
     }
 
     pub(super) fn next_lan_arrival(&self) -> Option<u64> {
-        let on_lan =
-            |what: &Happening| matches!(what, Happening::Arrive { link, .. } if self.links[*link].1 == Medium::Lan);
+        let on_lan = |what: &ScheduledEvent| matches!(what, ScheduledEvent::Arrive { link, .. } if self.links[*link].1 == SimLinkKind::Lan);
         self.queue.iter().filter(|(_, what)| on_lan(what)).map(|(at, _)| at).min()
     }
 
     /// `since`: the time of the baseline.
-    fn treatment(&mut self, happening: &Happening, since: u64) -> Treatment {
+    fn treatment(&mut self, happening: &ScheduledEvent, since: u64) -> Treatment {
         let repeats_if = |idle: bool, period: u64| if idle { Treatment::Repeats(period) } else { Treatment::Limits };
         let moves_if = |idle: bool| if idle { Treatment::Moves } else { Treatment::Limits };
         match happening {
             // A frozen machine is checked again and again until it runs, and that limits the jump.
             _ if self.held_up(happening).is_some() => Treatment::Repeats(1),
-            Happening::Arrive { parcel, .. } => moves_if(matches!(parcel, Parcel::Letter(..))),
-            Happening::Witness { traffic, .. } => moves_if(matches!(**traffic, Errand::Beat(_) | Errand::Answer(_))),
-            Happening::Pings { node, .. } => moves_if(self.nodes[*node].runs()),
-            Happening::Copies => moves_if(self.idle.replication_rounds >= REPLICATION_ROUNDS),
-            Happening::Asks(round) => moves_if(
+            ScheduledEvent::Arrive { parcel, .. } => moves_if(matches!(parcel, InFlightFrame::Letter(..))),
+            ScheduledEvent::Witness { traffic, .. } => {
+                moves_if(matches!(**traffic, WitnessTraffic::Beat(_) | WitnessTraffic::Answer(_)))
+            }
+            ScheduledEvent::Pings { node, .. } => moves_if(self.nodes[*node].runs()),
+            ScheduledEvent::Replication => moves_if(self.idle.replication_rounds >= REPLICATION_ROUNDS),
+            ScheduledEvent::ArpProbe(round) => moves_if(
                 self.idle.probes.iter().any(|p| (p.node, p.group) == (round.node, round.group) && p.ended_at > since),
             ),
-            Happening::Pulse { node, other } => {
-                self.idle_pulse_period(*node, *other).map_or(Treatment::Limits, Treatment::Repeats)
+            ScheduledEvent::HostProbe { node, other } => {
+                self.idle_host_probe_period(*node, *other).map_or(Treatment::Limits, Treatment::Repeats)
             }
-            Happening::Looks { node, .. } => repeats_if(self.has_reported_outside(*node), outside::ROUND),
-            Happening::Page { node, .. } => repeats_if(self.has_reported_leaders(*node), leaders::PERIOD),
+            ScheduledEvent::NeighbourProbe { node, .. } => repeats_if(self.has_reported_outside(*node), outside::ROUND),
+            ScheduledEvent::LeaderCheck { node, .. } => repeats_if(self.has_reported_leaders(*node), leaders::PERIOD),
             _ => Treatment::Limits,
         }
     }
@@ -86,20 +87,20 @@ impl World {
         // Addresses are refreshed with the first heartbeat after a quarter of their lifetime.
         let quarter = u64::from(self.plan.lifetime_s().unwrap_or(0)) * SECOND / 4;
         let period = quarter.max(1).next_multiple_of(self.keepalive_ns());
-        for node in self.nodes.iter_mut().filter(|node| node.runs() && node.kept_at <= now) {
-            node.kept_at += (target - node.kept_at) / period * period;
+        for node in self.nodes.iter_mut().filter(|node| node.runs() && node.renewed_at <= now) {
+            node.renewed_at += (target - node.renewed_at) / period * period;
         }
     }
 
-    fn shift_contents(&mut self, happening: &mut Happening, shift: Shift<'_>) {
+    fn shift_contents(&mut self, happening: &mut ScheduledEvent, shift: Shift<'_>) {
         match happening {
-            Happening::Arrive { parcel, .. } => parcel.edit(|message| shift.message(message)),
-            Happening::Witness { traffic, .. } => {
-                if let Errand::Beat(message) | Errand::Answer(message) = &mut **traffic {
+            ScheduledEvent::Arrive { parcel, .. } => parcel.edit(|message| shift.message(message)),
+            ScheduledEvent::Witness { traffic, .. } => {
+                if let WitnessTraffic::Beat(message) | WitnessTraffic::Answer(message) = &mut **traffic {
                     shift.message(message);
                 }
             }
-            Happening::Asks(round) => {
+            ScheduledEvent::ArpProbe(round) => {
                 round.answer.iter_mut().for_each(|(at, _)| *at += shift.span);
                 self.nodes[round.node].resources[round.group].asked_until += shift.span;
             }

@@ -18,7 +18,7 @@ enum Exception {
 
 /// Serialized values, with the integers apart from everything else.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Stream {
+pub(super) struct SnapshotStream {
     /// Variants, flags, lengths and strings.
     pub(super) shape: Vec<u8>,
     /// Moments, sequence numbers, durations and counters.
@@ -26,10 +26,10 @@ pub(super) struct Stream {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Snapshot {
-    pub(super) state: Stream,
+pub(super) struct CoreSnapshot {
+    pub(super) state: SnapshotStream,
     /// The records of recent heartbeats. They are kept apart because they grow while nothing happens.
-    pub(super) log: Stream,
+    pub(super) log: SnapshotStream,
     /// Each with the position of its field among all fields of all structs.
     exceptions: Vec<(usize, Exception)>,
 }
@@ -37,34 +37,35 @@ pub(super) struct Snapshot {
 /// The core holds a value that this format cannot express. Its idle time is then simulated in full.
 #[derive(Debug, Error)]
 #[error("the state of the core does not fit a snapshot")]
-pub(super) struct Unsupported;
+pub(super) struct UnsupportedState;
 
-impl Snapshot {
-    pub(super) fn of(core: &Cluster) -> Result<Snapshot, Unsupported> {
-        let state = Stream { shape: Vec::with_capacity(2048), numbers: Vec::with_capacity(256) };
-        let mut writer = writer::Writer { snapshot: Snapshot { state, ..Snapshot::default() }, fields: 0 };
+impl CoreSnapshot {
+    pub(super) fn of(core: &Cluster) -> Result<CoreSnapshot, UnsupportedState> {
+        let state = SnapshotStream { shape: Vec::with_capacity(2048), numbers: Vec::with_capacity(256) };
+        let mut writer =
+            writer::SnapshotWriter { snapshot: CoreSnapshot { state, ..CoreSnapshot::default() }, fields: 0 };
         core.serialize(&mut writer)?;
         Ok(writer.snapshot)
     }
 
     /// Do the two differ only in numbers and logs?
-    pub(super) fn has_shape_of(&self, other: &Snapshot) -> bool {
+    pub(super) fn has_shape_of(&self, other: &CoreSnapshot) -> bool {
         self.state.shape == other.state.shape && self.exceptions == other.exceptions
     }
 
-    pub(super) fn restore(&self) -> Result<Cluster, Unsupported> {
-        Cluster::deserialize(&mut reader::Reader::new(self))
+    pub(super) fn restore(&self) -> Result<Cluster, UnsupportedState> {
+        Cluster::deserialize(&mut reader::SnapshotReader::new(self))
     }
 }
 
-impl serde::ser::Error for Unsupported {
-    fn custom<T: Display>(_: T) -> Unsupported {
-        Unsupported
+impl serde::ser::Error for UnsupportedState {
+    fn custom<T: Display>(_: T) -> UnsupportedState {
+        UnsupportedState
     }
 }
 
-impl serde::de::Error for Unsupported {
-    fn custom<T: Display>(_: T) -> Unsupported {
-        Unsupported
+impl serde::de::Error for UnsupportedState {
+    fn custom<T: Display>(_: T) -> UnsupportedState {
+        UnsupportedState
     }
 }

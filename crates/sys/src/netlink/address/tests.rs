@@ -22,7 +22,7 @@ fn bytes(hex: &str) -> Vec<u8> {
 #[test]
 #[cfg(target_endian = "little")]
 fn messages_of_a_kernel_are_read() {
-    let own = AddressOn {
+    let own = AssignedAddress {
         index: 3,
         ip: [10, 9, 0, 1].into(),
         prefix: 24,
@@ -36,10 +36,10 @@ fn messages_of_a_kernel_are_read() {
     };
     assert_eq!(decode(&bytes(OWN)), Some(own.clone()));
     let (ip, label) = ([10, 9, 0, 50].into(), Some("left:0".into()));
-    let service = AddressOn { ip, label, secondary: true, valid_s: Some(60), ..own.clone() };
+    let service = AssignedAddress { ip, label, secondary: true, valid_s: Some(60), ..own.clone() };
     assert_eq!(decode(&bytes(SERVICE)), Some(service));
     let (ip, prefix) = ("fd09::50".parse().unwrap(), 64);
-    let six = AddressOn { ip, prefix, label: None, broadcast: None, routeless: true, valid_s: Some(60), ..own };
+    let six = AssignedAddress { ip, prefix, label: None, broadcast: None, routeless: true, valid_s: Some(60), ..own };
     assert_eq!(decode(&bytes(SIX)), Some(six));
 }
 
@@ -69,10 +69,11 @@ fn an_ipv6_service_address_is_no_source_of_what_leaves_this_machine() {
             socket.connect(("fd09::2", 9)).unwrap();
             socket.local_addr().unwrap().ip().to_string()
         };
-        let service = |ip: &str| Address { ip: ip.parse().unwrap(), prefix: 64, label: None, broadcast: None, index };
+        let service =
+            |ip: &str| InterfaceAddress { ip: ip.parse().unwrap(), prefix: 64, label: None, broadcast: None, index };
         // Among equally suitable source addresses, the kernel would pick the newest.
         for (ip, lifetime_s) in [("fd09::50", None), ("fd09::51", Some(60))] {
-            assert_eq!(netlink.add_addresses(&[service(ip)], lifetime_s).remove(0).unwrap(), Added::New);
+            assert_eq!(netlink.add_addresses(&[service(ip)], lifetime_s).remove(0).unwrap(), AddOutcome::New);
             assert_eq!(source(), "fd09::1");
         }
         // An address added by another program stops being a source once we refresh it.
@@ -95,16 +96,16 @@ proptest! {
     ) {
         let only_v4 = ip.is_ipv4();
         let (label, broadcast) = (label.filter(|_| only_v4), broadcast.filter(|_| only_v4));
-        let address = Address { index, ip, prefix, label, broadcast };
+        let address = InterfaceAddress { index, ip, prefix, label, broadcast };
         let read = decode(&encode::add(&address, lifetime_s).bytes).unwrap();
         prop_assert_eq!(read.valid_s, lifetime_s.filter(|s| *s != FOREVER));
-        let same = Address { index: read.index, ip: read.ip, prefix: read.prefix, label: read.label, broadcast: read.broadcast };
+        let same = InterfaceAddress { index: read.index, ip: read.ip, prefix: read.prefix, label: read.label, broadcast: read.broadcast };
         prop_assert_eq!(&same, &address);
         prop_assert_eq!(decode(&encode::remove(&address).bytes).unwrap().ip, ip);
     }
 
     #[test]
-    fn no_bytes_are_too_bad(bytes: Vec<u8>, of in 0..3_usize, cut in 0..90_usize, changed in 0..90_usize, to: u8) {
+    fn decoding_never_panics(bytes: Vec<u8>, of in 0..3_usize, cut in 0..90_usize, changed in 0..90_usize, to: u8) {
         let _ = decode(&bytes);
         let mut message = self::bytes([OWN, SERVICE, SIX][of]);
         if let Some(byte) = message.get_mut(changed) {

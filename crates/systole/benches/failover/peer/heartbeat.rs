@@ -1,34 +1,34 @@
 //! Runs Debian's Heartbeat on one node of the comparison.
 
 use super::{Product, other, systole};
-use crate::comparison::setup::Setup;
+use crate::comparison::setup::PairSetup;
 use anyhow::Result;
-use systole_lab::{Node, Original, last_lines};
+use systole_lab::{LabNode, LegacyHeartbeat, last_lines};
 
 /// Heartbeat 3.0.6, started by its init script.
 #[derive(Debug)]
 pub struct Heartbeat;
 
 impl Product for Heartbeat {
-    fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
-        Original::install(node)?;
+    fn prepare(&mut self, node: &LabNode, setup: &PairSetup) -> Result<()> {
+        LegacyHeartbeat::install(node)?;
         systole::files(node, setup)
     }
 
-    fn start(&mut self, node: &Node) -> Result<()> {
-        Original::on(node).start()
+    fn start(&mut self, node: &LabNode) -> Result<()> {
+        LegacyHeartbeat::on(node).start()
     }
 
-    fn ready(&mut self, node: &Node) -> Result<bool> {
-        let heartbeat = Original::on(node);
+    fn ready(&mut self, node: &LabNode) -> Result<bool> {
+        let heartbeat = LegacyHeartbeat::on(node);
         let active = heartbeat.cl_status(&["nodestatus", other(node)])?.out.trim() == "active";
         // The status is "transition" while resources are moving.
         let holds = heartbeat.cl_status(&["rscstatus"])?.out;
         Ok(active && matches!(holds.trim(), "all" | "none" | "local" | "foreign"))
     }
 
-    fn leave(&mut self, node: &Node) -> Result<()> {
-        Original::on(node).hb_standby("all")
+    fn leave(&mut self, node: &LabNode) -> Result<()> {
+        LegacyHeartbeat::on(node).hb_standby("all")
     }
 
     fn owns(&self, name: &str, _line: &str) -> bool {
@@ -37,7 +37,7 @@ impl Product for Heartbeat {
 
     fn lost_power(&mut self) {}
 
-    fn words(&self, node: &Node) -> String {
-        last_lines(&Original::on(node).log(), 25)
+    fn words(&self, node: &LabNode) -> String {
+        last_lines(&LegacyHeartbeat::on(node).log(), 25)
     }
 }

@@ -2,34 +2,34 @@
 //! nodes.
 
 use super::{Product, alive, tail};
-use crate::comparison::setup::{Profile, Setup};
+use crate::comparison::setup::{PairSetup, TimerProfile};
 use anyhow::Result;
 use rustix::process::Signal;
 use std::fmt::Write as _;
 use std::time::Duration;
-use systole_lab::{ADDRESS, NAMES, Node, Process};
+use systole_lab::{ADDRESS, LabNode, LabProcess, NAMES};
 
 /// keepalived in the foreground.
 #[derive(Debug, Default)]
 pub struct Keepalived {
-    daemon: Option<Process>,
+    daemon: Option<LabProcess>,
     /// Each start writes a log of its own.
     starts: u32,
 }
 
 impl Product for Keepalived {
-    fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
+    fn prepare(&mut self, node: &LabNode, setup: &PairSetup) -> Result<()> {
         node.write("/etc/keepalived/keepalived.conf", &configuration(node.name(), setup), 0o644)
     }
 
-    fn start(&mut self, node: &Node) -> Result<()> {
+    fn start(&mut self, node: &LabNode) -> Result<()> {
         self.starts += 1;
         let words = ["keepalived", "--dont-fork", "--log-console", "--log-detail"];
         self.daemon = Some(node.spawn(&format!("keepalived-{}", self.starts), &words)?);
         Ok(())
     }
 
-    fn ready(&mut self, _node: &Node) -> Result<bool> {
+    fn ready(&mut self, _node: &LabNode) -> Result<bool> {
         let log = std::fs::read_to_string(alive(&mut self.daemon, "keepalived")?.log())?;
         // The latest state must be neither the initial one nor FAULT.
         let last = log.lines().rev().find(|line| line.contains("Entering") && line.contains("STATE"));
@@ -37,7 +37,7 @@ impl Product for Keepalived {
     }
 
     /// Stops keepalived, because it has no switchover command.
-    fn leave(&mut self, _node: &Node) -> Result<()> {
+    fn leave(&mut self, _node: &LabNode) -> Result<()> {
         let mut daemon = self.daemon.take();
         let process = alive(&mut daemon, "keepalived")?;
         process.signal(Signal::TERM)?;
@@ -52,13 +52,13 @@ impl Product for Keepalived {
         self.daemon = None;
     }
 
-    fn words(&self, _node: &Node) -> String {
+    fn words(&self, _node: &LabNode) -> String {
         tail(self.daemon.as_ref())
     }
 }
 
-fn configuration(name: &str, setup: &Setup) -> String {
-    let fast = setup.profile == Profile::Fast;
+fn configuration(name: &str, setup: &PairSetup) -> String {
+    let fast = setup.profile == TimerProfile::Fast;
     // Adding a thousand addresses exceeds the default real-time limit of 10 ms, at which the kernel kills the process.
     let realtime = "    vrrp_rt_priority 50\n    vrrp_no_swap\n    vrrp_rlimit_rttime 1000000\n";
     let (realtime, advert) = if fast { (realtime, "0.01") } else { ("", "1") };
@@ -71,12 +71,12 @@ fn configuration(name: &str, setup: &Setup) -> String {
          advert_int {advert}\n{preempt}    track_script {{\n        web\n    }}\n    virtual_ipaddress {{\n        \
          {ADDRESS}/24 dev eth0 label eth0:0\n    }}\n"
     );
-    let crowd = setup.crowd();
+    let crowd = setup.extra_addresses();
     if !crowd.is_empty() {
         // An advertisement has room for only a few addresses, so exclude the others, as keepalived's manual advises.
         text.push_str("    virtual_ipaddress_excluded {\n");
         for address in crowd {
-            let _ = writeln!(text, "        {address}/{} dev eth0", Setup::prefix(address));
+            let _ = writeln!(text, "        {address}/{} dev eth0", PairSetup::prefix(address));
         }
         text.push_str("    }\n");
     }

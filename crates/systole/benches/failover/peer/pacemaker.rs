@@ -1,11 +1,11 @@
 //! Runs Debian's Pacemaker and Corosync on one node, with one group. Like the other products, it has no fencing.
 
 use super::{Product, alive, tail};
-use crate::comparison::setup::{Profile, Setup};
+use crate::comparison::setup::{PairSetup, TimerProfile};
 use anyhow::{Context, Result};
 use std::fmt::Write as _;
 use std::process::Command;
-use systole_lab::{CARDS, NAMES, Node, Process, unpack};
+use systole_lab::{LabNode, LabProcess, NAMES, NODE_ADDRESSES, unpack};
 
 const PACKAGES: &[&str] = &["corosync", "pacemaker", "pacemaker-common"];
 const OWNED: &[&str] = &[
@@ -21,15 +21,15 @@ const OWNED: &[&str] = &[
 #[derive(Debug, Default)]
 pub struct Pacemaker {
     // Fields are dropped in this order.
-    pacemaker: Option<Process>,
-    corosync: Option<Process>,
+    pacemaker: Option<LabProcess>,
+    corosync: Option<LabProcess>,
     starts: u32,
     /// The CIB sections that still have to be loaded. The first node loads them for both.
     resources: Option<String>,
 }
 
 impl Product for Pacemaker {
-    fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
+    fn prepare(&mut self, node: &LabNode, setup: &PairSetup) -> Result<()> {
         unpack(node, PACKAGES, OWNED)?;
         // The package's scripts set these owners only on the host, not on the node's disk.
         let mut own = Command::new("chown");
@@ -44,7 +44,7 @@ impl Product for Pacemaker {
         Ok(())
     }
 
-    fn start(&mut self, node: &Node) -> Result<()> {
+    fn start(&mut self, node: &LabNode) -> Result<()> {
         self.starts += 1;
         let number = self.starts;
         self.corosync = Some(node.spawn(&format!("corosync-{number}"), &["corosync", "-f"])?);
@@ -54,7 +54,7 @@ impl Product for Pacemaker {
         Ok(())
     }
 
-    fn ready(&mut self, node: &Node) -> Result<bool> {
+    fn ready(&mut self, node: &LabNode) -> Result<bool> {
         alive(&mut self.corosync, "corosync")?;
         alive(&mut self.pacemaker, "pacemakerd")?;
         let state = node.run(&["crm_mon", "--one-shot", "--output-as=xml"])?.out;
@@ -76,11 +76,11 @@ impl Product for Pacemaker {
         Ok(state.matches("role=\"Started\"").count() >= 2)
     }
 
-    fn leave(&mut self, node: &Node) -> Result<()> {
+    fn leave(&mut self, node: &LabNode) -> Result<()> {
         standby(node, "on")
     }
 
-    fn welcome(&mut self, node: &Node) -> Result<()> {
+    fn welcome(&mut self, node: &LabNode) -> Result<()> {
         standby(node, "off")
     }
 
@@ -93,25 +93,25 @@ impl Product for Pacemaker {
         (self.pacemaker, self.corosync) = (None, None);
     }
 
-    fn words(&self, _node: &Node) -> String {
+    fn words(&self, _node: &LabNode) -> String {
         format!("{}\n{}", tail(self.corosync.as_ref()), tail(self.pacemaker.as_ref()))
     }
 }
 
-fn standby(node: &Node, word: &str) -> Result<()> {
+fn standby(node: &LabNode, word: &str) -> Result<()> {
     let words = ["crm_attribute", "--node", node.name(), "--name", "standby", "--update", word];
     node.run(&words)?.ok("crm_attribute --name standby").map(drop)
 }
 
-fn corosync(setup: &Setup) -> String {
+fn corosync(setup: &PairSetup) -> String {
     // With a token timeout below 500 ms, Corosync reports false failures even on an idle two-core machine.
-    let token = if setup.profile == Profile::Fast { "    token: 500\n" } else { "" };
+    let token = if setup.profile == TimerProfile::Fast { "    token: 500\n" } else { "" };
     let mut text = format!(
         "totem {{\n    version: 2\n    cluster_name: lab\n    transport: knet\n    crypto_cipher: none\n    \
          crypto_hash: none\n{token}}}\nquorum {{\n    provider: corosync_votequorum\n    two_node: 1\n    \
          wait_for_all: 0\n}}\nlogging {{\n    to_stderr: yes\n    to_syslog: no\n}}\nnodelist {{\n"
     );
-    for (number, (name, card)) in (1..).zip(NAMES.iter().zip(CARDS)) {
+    for (number, (name, card)) in (1..).zip(NAMES.iter().zip(NODE_ADDRESSES)) {
         let _ = writeln!(
             text,
             "    node {{\n        name: {name}\n        nodeid: {number}\n        ring0_addr: {card}\n    }}"
@@ -122,9 +122,9 @@ fn corosync(setup: &Setup) -> String {
 }
 
 /// Returns three lines of CIB XML: properties, resources and constraints.
-fn resources(setup: &Setup) -> String {
+fn resources(setup: &PairSetup) -> String {
     // Each monitor operation is a shell script of about 50 ms. With many addresses, one a second would use all cores.
-    let every = if setup.profile == Profile::Fast { 1.max(setup.more_addresses / 10) } else { 10 };
+    let every = if setup.profile == TimerProfile::Fast { 1.max(setup.more_addresses / 10) } else { 10 };
     let pair =
         |id: &str, name: &str, value: &str| format!("<nvpair id=\"{id}-{name}\" name=\"{name}\" value=\"{value}\"/>");
     let properties = format!(
@@ -145,7 +145,7 @@ fn resources(setup: &Setup) -> String {
     let mut members = String::new();
     for (number, address) in setup.addresses().enumerate() {
         let id = format!("address{number}");
-        let (ip, prefix) = (address.to_string(), Setup::prefix(address).to_string());
+        let (ip, prefix) = (address.to_string(), PairSetup::prefix(address).to_string());
         let attributes = [("ip", ip.as_str()), ("cidr_netmask", &prefix), ("nic", "eth0")];
         members.push_str(&primitive(
             &id,

@@ -1,23 +1,23 @@
 //! Runs Systole on one node of the comparison, and writes the configuration for both Systole and Heartbeat.
 
 use super::{Product, alive, other, tail};
-use crate::comparison::setup::{Peer, Profile, Setup};
+use crate::comparison::setup::{PairSetup, ProductKind, TimerProfile};
 use anyhow::Result;
 use std::fmt::Write as _;
 use std::time::SystemTime;
-use systole_lab::{ADDRESS, CLIENT, NAMES, Node, Process, Status};
+use systole_lab::{ADDRESS, CLIENT, LabNode, LabProcess, NAMES, StatusJson};
 
 /// The Systole daemon on one node.
 #[derive(Debug, Default)]
 pub struct Systole {
-    daemon: Option<Process>,
+    daemon: Option<LabProcess>,
     /// Each start writes a log of its own.
     starts: u32,
     links: usize,
 }
 
 impl Product for Systole {
-    fn prepare(&mut self, node: &Node, setup: &Setup) -> Result<()> {
+    fn prepare(&mut self, node: &LabNode, setup: &PairSetup) -> Result<()> {
         self.links = if setup.serial { 2 } else { 1 };
         if setup.quiet_week {
             quiet_week(node, setup.profile)?;
@@ -25,19 +25,19 @@ impl Product for Systole {
         files(node, setup)
     }
 
-    fn start(&mut self, node: &Node) -> Result<()> {
+    fn start(&mut self, node: &LabNode) -> Result<()> {
         self.starts += 1;
         self.daemon = Some(node.spawn(&format!("systoled-{}", self.starts), &["systoled", "--log", "human"])?);
         Ok(())
     }
 
-    fn ready(&mut self, node: &Node) -> Result<bool> {
+    fn ready(&mut self, node: &LabNode) -> Result<bool> {
         alive(&mut self.daemon, "systoled")?;
-        let status = Status::of(node)?;
+        let status = StatusJson::of(node)?;
         Ok(status.is_settled() && status.node(other(node)).links.len() >= self.links)
     }
 
-    fn leave(&mut self, node: &Node) -> Result<()> {
+    fn leave(&mut self, node: &LabNode) -> Result<()> {
         node.run(&["systole", "standby"])?.ok("systole standby").map(drop)
     }
 
@@ -49,7 +49,7 @@ impl Product for Systole {
         self.daemon = None;
     }
 
-    fn words(&self, _node: &Node) -> String {
+    fn words(&self, _node: &LabNode) -> String {
         tail(self.daemon.as_ref())
     }
 
@@ -59,30 +59,30 @@ impl Product for Systole {
 }
 
 /// Writes the statistics of a week without incidents, which shorten the failure timeout.
-fn quiet_week(node: &Node, profile: Profile) -> Result<()> {
+fn quiet_week(node: &LabNode, profile: TimerProfile) -> Result<()> {
     let day = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() / 86_400;
-    let longest_ms = if profile == Profile::Tutorial { 2_030 } else { 230 };
-    let line = |day| sealed(&format!("{} {day} {longest_ms} 86400", other(node)));
+    let longest_ms = if profile == TimerProfile::Tutorial { 2_030 } else { 230 };
+    let line = |day| with_checksum(&format!("{} {day} {longest_ms} 86400", other(node)));
     node.write("/var/lib/heartbeat/silences", &(day - 6..=day).map(line).collect::<String>(), 0o600)
 }
 
 /// Appends the CRC that state files have on each line.
-fn sealed(text: &str) -> String {
+fn with_checksum(text: &str) -> String {
     let step = |sum: u32| if sum & 1 == 1 { (sum >> 1) ^ 0xedb8_8320 } else { sum >> 1 };
     let sum = text.bytes().fold(u32::MAX, |sum, byte| (0..8).fold(sum ^ u32::from(byte), |sum, _| step(sum)));
     format!("{text} {:08x}\n", !sum)
 }
 
 /// Writes ha.cf, haresources and authkeys for Systole or Heartbeat.
-pub fn files(node: &Node, setup: &Setup) -> Result<()> {
+pub fn files(node: &LabNode, setup: &PairSetup) -> Result<()> {
     let serial = if setup.serial { "serial /dev/ttyS0\n" } else { "" };
     let failback = if setup.failback { "on" } else { "off" };
-    let log = if setup.peer == Peer::Heartbeat { "logfile /var/log/ha-log\n" } else { "" };
+    let log = if setup.peer == ProductKind::Heartbeat { "logfile /var/log/ha-log\n" } else { "" };
     let names = NAMES.join(" ");
     let ping = match (setup.ping, setup.peer) {
         (false, _) => String::new(),
         // Heartbeat needs ipfail to act on ping nodes.
-        (true, Peer::Heartbeat) => {
+        (true, ProductKind::Heartbeat) => {
             format!("ping {CLIENT}\nrespawn hacluster /usr/libexec/heartbeat/ipfail\napiauth ipfail uid=hacluster\n")
         }
         (true, _) => format!("ping {CLIENT}\n"),
@@ -91,15 +91,15 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
         format!("{}{log}udpport 694\nbcast eth0\n{serial}{ping}auto_failback {failback}\nnode {names}\n", times(setup));
     node.write("/etc/ha.d/ha.cf", &text, 0o644)?;
     let mut words = format!("{} IPaddr2::{ADDRESS}/24/eth0:0", NAMES[0]);
-    for (number, address) in setup.crowd().into_iter().enumerate() {
+    for (number, address) in setup.extra_addresses().into_iter().enumerate() {
         // Both products limit the length of a line.
         if number % 100 == 99 {
             words.push_str(" \\\n   ");
         }
-        let _ = write!(words, " IPaddr2::{address}/{}/eth0", Setup::prefix(address));
+        let _ = write!(words, " IPaddr2::{address}/{}/eth0", PairSetup::prefix(address));
     }
     words.push_str(" apache2\n");
-    if setup.peer == Peer::SystoleWarm {
+    if setup.peer == ProductKind::SystoleWarm {
         words.push_str("#@ warm=yes\n");
     }
     node.write("/etc/ha.d/haresources", &words, 0o644)?;
@@ -108,18 +108,18 @@ pub fn files(node: &Node, setup: &Setup) -> Result<()> {
 }
 
 /// Returns the timer settings. At `fast`, Heartbeat gets the shortest deadtime at which it is stable under load.
-fn times(setup: &Setup) -> &'static str {
+fn times(setup: &PairSetup) -> &'static str {
     match (setup.profile, setup.peer) {
         _ if setup.fastest => "#@ profile fastest\nbaud 460800\n",
-        (Profile::Tutorial, Peer::Systole | Peer::SystoleWarm) => "#@ profile tutorial\n",
-        (Profile::Default, Peer::Systole | Peer::SystoleWarm) => "#@ profile default\n",
+        (TimerProfile::Tutorial, ProductKind::Systole | ProductKind::SystoleWarm) => "#@ profile tutorial\n",
+        (TimerProfile::Default, ProductKind::Systole | ProductKind::SystoleWarm) => "#@ profile default\n",
         // `#@ profile fast` requires two links, so spell out its timers.
-        (Profile::Fast, Peer::Systole | Peer::SystoleWarm) if !setup.serial => {
+        (TimerProfile::Fast, ProductKind::Systole | ProductKind::SystoleWarm) if !setup.serial => {
             "keepalive 10ms\nwarntime 20ms\ndeadtime 30ms\ninitdead 30\n"
         }
-        (Profile::Fast, Peer::Systole | Peer::SystoleWarm) => "#@ profile fast\nbaud 460800\n",
-        (Profile::Tutorial, _) => "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\n",
-        (Profile::Default, _) => "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 10\n",
-        (Profile::Fast, _) => "keepalive 10ms\nwarntime 30ms\ndeadtime 50ms\ninitdead 4\n",
+        (TimerProfile::Fast, ProductKind::Systole | ProductKind::SystoleWarm) => "#@ profile fast\nbaud 460800\n",
+        (TimerProfile::Tutorial, _) => "keepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\n",
+        (TimerProfile::Default, _) => "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 10\n",
+        (TimerProfile::Fast, _) => "keepalive 10ms\nwarntime 30ms\ndeadtime 50ms\ninitdead 4\n",
     }
 }

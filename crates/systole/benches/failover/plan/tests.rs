@@ -19,8 +19,8 @@ fn options(short: bool, only: &[&str]) -> FailoverOptions {
 #[test]
 fn words_of_one_kind_add_and_of_two_kinds_narrow() {
     let plan = plan(&options(false, &["systole", "heartbeat", "fast", "power-cut"])).unwrap();
-    let cases: Vec<(Peer, Profile)> = plan.iter().map(|p| (p.case.peer, p.case.profile)).collect();
-    assert_eq!(cases, [(Peer::Systole, Profile::Fast), (Peer::Heartbeat, Profile::Fast)]);
+    let cases: Vec<(ProductKind, TimerProfile)> = plan.iter().map(|p| (p.case.peer, p.case.profile)).collect();
+    assert_eq!(cases, [(ProductKind::Systole, TimerProfile::Fast), (ProductKind::Heartbeat, TimerProfile::Fast)]);
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn timed_cases_run_alone_and_start_each_set_up_once() {
     let (abreast, timed) = stages(&plan, 2).next().unwrap();
     assert_eq!(abreast, 1);
     assert!(timed.iter().any(|planned| planned.scenario.word == "power-cut"));
-    let mut seen: Vec<Setup> = Vec::new();
+    let mut seen: Vec<PairSetup> = Vec::new();
     for planned in timed {
         if seen.last() != Some(&planned.setup) {
             assert!(!seen.contains(&planned.setup), "{:?} is set up twice", planned.setup);
@@ -37,7 +37,7 @@ fn timed_cases_run_alone_and_start_each_set_up_once() {
         }
     }
     let mut later = stages(&plan, 2).skip(1).flat_map(|(_, stage)| stage);
-    assert!(later.all(|planned| planned.company() != Company::Alone));
+    assert!(later.all(|planned| planned.company() != Parallelism::Alone));
 }
 
 #[test]
@@ -46,11 +46,11 @@ fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
     let found: Vec<_> = stages(&plan, 2).collect();
     assert_eq!(found.iter().map(|(abreast, _)| *abreast).collect::<Vec<_>>(), [5, 5, 2]);
     let (_, default) = found[1];
-    let mut waiting: Vec<&Planned> = default.iter().collect();
-    let first: Vec<&Planned> = (0..4).map(|_| next(&mut waiting, None).unwrap()).collect();
+    let mut waiting: Vec<&PlannedCase> = default.iter().collect();
+    let first: Vec<&PlannedCase> = (0..4).map(|_| next(&mut waiting, None).unwrap()).collect();
     assert_eq!(
         first.iter().map(|planned| planned.setup.peer).collect::<Vec<_>>(),
-        [Peer::Systole, Peer::Heartbeat, Peer::Keepalived, Peer::Pacemaker]
+        [ProductKind::Systole, ProductKind::Heartbeat, ProductKind::Keepalived, ProductKind::Pacemaker]
     );
     assert!(first.iter().all(|planned| planned.scenario.word == "stopped-5"));
     // Each worker keeps its own lab, whichever finishes first.
@@ -64,23 +64,29 @@ fn parallel_cases_run_by_profile_with_the_same_scenario_for_all_products() {
 #[test]
 fn an_idle_worker_takes_cases_of_another_set_up() {
     let plan = plan(&options(false, &["default", "keepalived", "heartbeat", "stopped-5"])).unwrap();
-    let mut waiting: Vec<&Planned> = plan.iter().collect();
+    let mut waiting: Vec<&PlannedCase> = plan.iter().collect();
     let own = next(&mut waiting, Some(plan[1].setup)).unwrap();
-    assert_eq!(own.setup.peer, Peer::Keepalived);
-    assert_eq!(next(&mut waiting, Some(own.setup)).unwrap().setup.peer, Peer::Heartbeat);
+    assert_eq!(own.setup.peer, ProductKind::Keepalived);
+    assert_eq!(next(&mut waiting, Some(own.setup)).unwrap().setup.peer, ProductKind::Heartbeat);
 }
 
 #[test]
 fn a_fast_profile_has_a_core_for_each_lab() {
-    assert_eq!([1, 2, 4, 64].map(|cores| abreast(Company::Others, Some(Profile::Fast), cores)), [1, 2, 4, 5]);
-    assert_eq!([1, 2, 4, 64].map(|cores| abreast(Company::Others, Some(Profile::Default), cores)), [2, 5, 5, 5]);
-    assert_eq!(abreast(Company::Alone, None, 64), 1);
+    assert_eq!(
+        [1, 2, 4, 64].map(|cores| parallel_labs(Parallelism::Others, Some(TimerProfile::Fast), cores)),
+        [1, 2, 4, 5]
+    );
+    assert_eq!(
+        [1, 2, 4, 64].map(|cores| parallel_labs(Parallelism::Others, Some(TimerProfile::Default), cores)),
+        [2, 5, 5, 5]
+    );
+    assert_eq!(parallel_labs(Parallelism::Alone, None, 64), 1);
 }
 
 #[test]
 fn the_time_left_is_shared_by_those_side_by_side_and_never_below_the_longest() {
     let directory = tempfile::tempdir().unwrap();
-    let results = Results::open(&directory.path().join("none.jsonl")).unwrap();
+    let results = ResultsFile::open(&directory.path().join("none.jsonl")).unwrap();
     let one = plan(&options(false, &["default", "systole", "one-way"])).unwrap();
     let three = plan(&options(false, &["default", "systole", "heartbeat", "keepalived", "one-way"])).unwrap();
     assert_eq!(minutes(&one, &results, 2), minutes(&three, &results, 2));
@@ -91,7 +97,7 @@ fn the_time_left_is_shared_by_those_side_by_side_and_never_below_the_longest() {
 #[test]
 fn the_whole_takes_below_two_hours_on_two_cores() {
     let directory = tempfile::tempdir().unwrap();
-    let results = Results::open(&directory.path().join("none.jsonl")).unwrap();
+    let results = ResultsFile::open(&directory.path().join("none.jsonl")).unwrap();
     let minutes = minutes(&plan(&options(false, &[])).unwrap(), &results, 2);
     assert!((60..120).contains(&minutes), "{minutes} min");
 }
@@ -115,11 +121,11 @@ fn short_idle_selects_only_the_published_idle_cases() {
     assert_eq!(
         cases,
         [
-            (Peer::Systole, Profile::Default),
-            (Peer::SystoleWarm, Profile::Fast),
-            (Peer::Keepalived, Profile::Default),
-            (Peer::Keepalived, Profile::Fast),
-            (Peer::Pacemaker, Profile::Default)
+            (ProductKind::Systole, TimerProfile::Default),
+            (ProductKind::SystoleWarm, TimerProfile::Fast),
+            (ProductKind::Keepalived, TimerProfile::Default),
+            (ProductKind::Keepalived, TimerProfile::Fast),
+            (ProductKind::Pacemaker, TimerProfile::Default)
         ]
     );
 }
@@ -127,7 +133,7 @@ fn short_idle_selects_only_the_published_idle_cases() {
 #[test]
 fn the_short_comparison_uses_one_link_and_is_estimated_at_nine_minutes_at_most() {
     let directory = tempfile::tempdir().unwrap();
-    let results = Results::open(&directory.path().join("none.jsonl")).unwrap();
+    let results = ResultsFile::open(&directory.path().join("none.jsonl")).unwrap();
     let plan = plan(&options(true, &[])).unwrap();
     assert_eq!(plan.len(), 3 * 6 + 2 * 2);
     assert!(plan.iter().all(|planned| !planned.setup.serial));

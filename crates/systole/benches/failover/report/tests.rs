@@ -2,17 +2,18 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::comparison::results::Case;
+use crate::comparison::results::BenchmarkCase;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use tempfile::TempDir;
 
-fn results(directory: &TempDir, outages: &[f64]) -> Results {
-    let mut results = Results::open(&directory.path().join("results.jsonl")).unwrap();
+fn results(directory: &TempDir, outages: &[f64]) -> ResultsFile {
+    let mut results = ResultsFile::open(&directory.path().join("results.jsonl")).unwrap();
     for (run, outage) in (1..).zip(outages) {
-        let case = Case { scenario: "power-cut".into(), profile: Profile::Fast, peer: Peer::SystoleWarm };
+        let case =
+            BenchmarkCase { scenario: "power-cut".into(), profile: TimerProfile::Fast, peer: ProductKind::SystoleWarm };
         let values = BTreeMap::from([("outage_s".to_owned(), *outage), ("two_s".to_owned(), 0.0)]);
-        results.add(Record { case, run, at: 0, version: "v".into(), load: 0.0, values, error: None }).unwrap();
+        results.add(RunRecord { case, run, at: 0, version: "v".into(), load: 0.0, values, error: None }).unwrap();
     }
     results
 }
@@ -27,7 +28,7 @@ fn without_runs_there_is_no_table() {
 #[test]
 fn a_table_shows_median_and_range_of_the_measured_products_only() {
     let directory = tempfile::tempdir().unwrap();
-    let text = table(Profile::Fast, &results(&directory, &[0.018, 0.5, 0.019]));
+    let text = table(TimerProfile::Fast, &results(&directory, &[0.018, 0.5, 0.019]));
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(
         lines,

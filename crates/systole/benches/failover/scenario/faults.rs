@@ -1,37 +1,37 @@
 //! Scenarios for failures of power, daemon and service, and for planned moves. See healing.rs for temporary faults.
 
-use super::{Form, Values, count};
+use super::{Measurements, ObservationLength, count};
 use crate::comparison::peer;
-use crate::comparison::room::Room;
+use crate::comparison::room::ProductPair;
 use anyhow::Result;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Seen, Side};
+use systole_lab::{LabProcessInfo, PairSide};
 
 /// A timeout that exceeds the failover time of every product.
 const LONG: Duration = Duration::from_secs(60);
 /// The observation time after a recovery, to catch a move back or a split brain.
 const AFTER: Duration = Duration::from_secs(1);
 
-pub fn power_cut(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn power_cut(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let at = room.power_cut(owner)?;
     arrived(room, at, owner.other(), LONG)
 }
 
 /// Cuts the power after a minute, because the learnt timeout applies only once both links have been up that long.
-pub fn after_a_minute(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn after_a_minute(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     room.pair.idle(Duration::from_secs(65))?;
     power_cut(room, owner, form)
 }
 
 /// Kills all of the product's processes on the active node at once.
-pub fn daemon_killed(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn daemon_killed(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let pids = room.pids(owner)?;
     let at = Instant::now();
     peer::signal(&pids, Signal::KILL)?;
     // Products react differently, so wait a fixed time that exceeds every deadtime.
     room.pair.idle(Duration::from_secs(20))?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let now = Instant::now();
     count(room, "", at, now, &mut values)?;
     let one = room.pair.holders.now()?.len() == 1;
@@ -40,16 +40,16 @@ pub fn daemon_killed(room: &mut Room, owner: Side, _form: Form) -> Result<Values
     Ok(values)
 }
 
-pub fn service_killed(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn service_killed(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     service(room, owner, Signal::KILL, Duration::from_secs(20))
 }
 
-pub fn service_hung(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn service_hung(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     service(room, owner, Signal::STOP, Duration::from_secs(120))
 }
 
-fn service(room: &mut Room, owner: Side, signal: Signal, limit: Duration) -> Result<Values> {
-    let pids = room.pair.at(owner).node.pids(Seen::is_apache)?;
+fn service(room: &mut ProductPair, owner: PairSide, signal: Signal, limit: Duration) -> Result<Measurements> {
+    let pids = room.pair.at(owner).node.pids(LabProcessInfo::is_apache)?;
     let at = Instant::now();
     peer::signal(&pids, signal)?;
     let mut values = arrived_anywhere(room, at, limit)?;
@@ -59,7 +59,7 @@ fn service(room: &mut Room, owner: Side, signal: Signal, limit: Duration) -> Res
     Ok(values)
 }
 
-pub fn planned(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn planned(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let at = Instant::now();
     let member = room.pair.at_mut(owner);
     member.product.leave(&member.node)?;
@@ -75,7 +75,7 @@ pub fn planned(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
 }
 
 /// Measures only the failback, not the power failure before it.
-pub fn failback(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn failback(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let cut = room.power_cut(owner)?;
     arrived(room, cut, owner.other(), LONG)?;
     let on = room.power_on(owner)?;
@@ -83,16 +83,16 @@ pub fn failback(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
 }
 
 /// Waits until `who` serves steadily, and measures from `at`.
-pub fn arrived(room: &Room, at: Instant, who: Side, limit: Duration) -> Result<Values> {
+pub fn arrived(room: &ProductPair, at: Instant, who: PairSide, limit: Duration) -> Result<Measurements> {
     room.steady(at, Some(who), limit)?;
     room.pair.idle(AFTER)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     count(room, "", at, Instant::now(), &mut values)?;
     Ok(values)
 }
 
 /// Waits up to a second for an outage, then up to `limit` for a recovery on either node.
-fn arrived_anywhere(room: &Room, at: Instant, limit: Duration) -> Result<Values> {
+fn arrived_anywhere(room: &ProductPair, at: Instant, limit: Duration) -> Result<Measurements> {
     // Responses that were already in flight can still arrive after the signal.
     let broken = room.pair.stop().until(Duration::from_secs(1), || {
         Ok((room.pair.prober.look(|seen| seen.failed(at, Instant::now())) > 0).then_some(()))
@@ -101,7 +101,7 @@ fn arrived_anywhere(room: &Room, at: Instant, limit: Duration) -> Result<Values>
         room.steady(Instant::now(), None, limit)?;
     }
     room.pair.idle(AFTER)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     count(room, "", at, Instant::now(), &mut values)?;
     Ok(values)
 }

@@ -1,20 +1,20 @@
 //! Measures the cost of rejecting a flood of forged heartbeats.
 
-use super::{Form, Values, idle};
-use crate::comparison::room::Room;
+use super::{Measurements, ObservationLength, idle};
+use crate::comparison::room::ProductPair;
 use anyhow::{Context, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use systole_lab::{Side, Stranger};
+use systole_lab::{PairSide, RogueHost};
 
 const A_SECOND: u64 = 10_000;
 
 /// Measures an idle node during the flood. Each packet is a real heartbeat with one bit flipped, so it needs the full
 /// check.
-pub fn flood(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
-    let (stranger, from) = (room.pair.lab.stranger("192.168.1.66/24")?, Instant::now());
+pub fn flood(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
+    let (stranger, from) = (room.pair.lab.rogue_host("192.168.1.66/24")?, Instant::now());
     room.pair.idle(Duration::from_secs(1))?;
-    let mut bytes = stranger.heard(from).pop().context("no heartbeat was captured")?.bytes;
+    let mut bytes = stranger.received(from).pop().context("no heartbeat was captured")?.bytes;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     let (ended, logged, begun) = (AtomicBool::new(false), logged(room, owner), Instant::now());
@@ -31,17 +31,17 @@ pub fn flood(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
 }
 
 /// Sends packets until `ended` is set, and returns their number.
-fn send(stranger: &Stranger, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
+fn send(stranger: &RogueHost, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
     let (begun, mut sent) = (Instant::now(), 0);
     while !ended.load(Ordering::SeqCst) {
         let due = begun.elapsed().as_millis() as u64 * A_SECOND / 1000;
-        (sent..due).try_for_each(|_| stranger.shout(bytes))?;
+        (sent..due).try_for_each(|_| stranger.broadcast(bytes))?;
         sent = due;
         std::thread::sleep(Duration::from_micros(200));
     }
     Ok(sent)
 }
 
-fn logged(room: &Room, who: Side) -> u64 {
+fn logged(room: &ProductPair, who: PairSide) -> u64 {
     room.pair.at(who).product.logged()
 }

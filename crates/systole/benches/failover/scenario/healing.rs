@@ -1,13 +1,13 @@
 //! Scenarios for temporary faults of cable, switch and daemon. Each is measured during the fault, and again after the
 //! repair, under names that begin with `back_`.
 
-use super::{Form, Values, count};
+use super::{Measurements, ObservationLength, count};
 use crate::comparison::peer;
-use crate::comparison::room::Room;
+use crate::comparison::room::ProductPair;
 use anyhow::Result;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// The duration of a link fault. It exceeds every deadtime plus the failover.
 const AWAY: Duration = Duration::from_secs(15);
@@ -15,40 +15,40 @@ const AWAY: Duration = Duration::from_secs(15);
 const BACK: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn cable(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn cable(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let at = room.pair.at_mut(owner).node.unplug()?;
     room.pair.idle(AWAY)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
     room.pair.at_mut(owner).node.plug()?;
     healed(room, back, values)
 }
 
-pub fn silent(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn silent(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let at = room.pair.at_mut(owner).node.silence(true)?;
     room.pair.idle(AWAY)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
     room.pair.at_mut(owner).node.silence(false)?;
     healed(room, back, values)
 }
 
-pub fn stopped_5(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn stopped_5(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     stopped(room, owner, Duration::from_secs(5))
 }
 
-pub fn stopped_15(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn stopped_15(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     stopped(room, owner, Duration::from_secs(15))
 }
 
-fn stopped(room: &mut Room, owner: Side, span: Duration) -> Result<Values> {
+fn stopped(room: &mut ProductPair, owner: PairSide, span: Duration) -> Result<Measurements> {
     let pids = room.pids(owner)?;
     let at = Instant::now();
     peer::signal(&pids, Signal::STOP)?;
     room.pair.idle(span)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let back = Instant::now();
     count(room, "", at, back, &mut values)?;
     peer::signal(&pids, Signal::CONT)?;
@@ -61,7 +61,7 @@ fn stopped(room: &mut Room, owner: Side, span: Duration) -> Result<Values> {
 }
 
 /// Measures the disruption that the repair itself causes.
-fn healed(room: &Room, back: Instant, mut values: Values) -> Result<Values> {
+fn healed(room: &ProductPair, back: Instant, mut values: Measurements) -> Result<Measurements> {
     room.pair.idle(BACK)?;
     room.steady(back, None, TIMEOUT)?;
     let two = |limit| room.pair.stop().until(limit, || Ok((room.pair.holders.now()?.len() <= 1).then_some(())));

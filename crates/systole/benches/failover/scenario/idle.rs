@@ -1,17 +1,17 @@
 //! Measures a product's idle processor time, memory and network traffic, without Apache.
 
-use super::{Form, Values};
-use crate::comparison::room::Room;
+use super::{Measurements, ObservationLength};
+use crate::comparison::room::ProductPair;
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// The clock tick in which /proc reports the processor time of exited children.
 const TICK_NS: u64 = 10_000_000;
 
 /// Measures the active node and the standby.
-pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
-    let span = Duration::from_secs(if form == Form::Whole { 30 } else { 10 });
+pub fn idle(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
+    let span = Duration::from_secs(if form == ObservationLength::Whole { 30 } else { 10 });
     let machines = [("", owner), ("standby_", owner.other())];
     room.rest();
     let mut before = Vec::new();
@@ -20,7 +20,7 @@ pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
     }
     let at = Instant::now();
     room.pair.idle(span)?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     for ((prefix, who), (before, [packets, bytes])) in machines.into_iter().zip(before) {
         let pids = room.pids(who)?;
         let used = busy(&pids).saturating_sub(before) as f64;
@@ -38,7 +38,7 @@ pub fn idle(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
 }
 
 /// Frames and bytes that the machine has sent on Ethernet.
-fn sent(room: &mut Room, who: Side) -> Result<[u64; 2]> {
+fn sent(room: &mut ProductPair, who: PairSide) -> Result<[u64; 2]> {
     let directory = "/sys/class/net/eth0/statistics";
     let (packets, bytes) = (format!("{directory}/tx_packets"), format!("{directory}/tx_bytes"));
     let out = room.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;

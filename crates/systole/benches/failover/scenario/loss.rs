@@ -1,11 +1,11 @@
 //! Scenarios for packet loss and processor load, in which no group should move.
 
-use super::{Form, Values, count};
-use crate::comparison::room::Room;
-use crate::comparison::setup::Profile;
+use super::{Measurements, ObservationLength, count};
+use crate::comparison::room::ProductPair;
+use crate::comparison::setup::TimerProfile;
 use anyhow::{Context, Result};
 use std::time::{Duration, Instant};
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// The size of a short heartbeat on the serial link, in bytes. It converts a loss rate into a rate of corrupted bytes.
 const BEAT: f64 = 70.0;
@@ -13,40 +13,46 @@ const BEAT: f64 = 70.0;
 const OPEN_BEAT: f64 = 250.0;
 
 /// Returns the observation time. In the whole comparison it covers at least sixty heartbeats of every product.
-fn span(room: &Room, form: Form) -> Duration {
+fn span(room: &ProductPair, form: ObservationLength) -> Duration {
     Duration::from_secs(match (form, room.setup.profile) {
-        (Form::Short, _) => 20,
-        (Form::Whole, Profile::Tutorial) => 120,
-        (Form::Whole, _) => 60,
+        (ObservationLength::Short, _) => 20,
+        (ObservationLength::Whole, TimerProfile::Tutorial) => 120,
+        (ObservationLength::Whole, _) => 60,
     })
 }
 
-pub fn ethernet_20(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn ethernet_20(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 20, false)
 }
 
-pub fn ethernet_30(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn ethernet_30(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 30, false)
 }
 
-pub fn ethernet_50(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn ethernet_50(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 50, false)
 }
 
-pub fn all_20(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn all_20(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 20, true)
 }
 
-pub fn all_30(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn all_30(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 30, true)
 }
 
-pub fn all_50(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn all_50(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     lossy(room, owner, form, 50, true)
 }
 
 /// Drops random packets between the nodes, except ARP. The client's traffic is not affected.
-fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) -> Result<Values> {
+fn lossy(
+    room: &mut ProductPair,
+    owner: PairSide,
+    form: ObservationLength,
+    percent: u8,
+    serial: bool,
+) -> Result<Measurements> {
     let (here, there) = ports(room, owner)?;
     let rule = |from: &str, to: &str| {
         format!("iifname {from} oifname {to} meta protocol != arp numgen random mod 100 < {percent} drop\n")
@@ -60,7 +66,7 @@ fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) ->
     }
     let at = Instant::now();
     room.pair.idle(span(room, form))?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     room.pair.cable.noise(0);
     stop_dropping(room)?;
@@ -70,12 +76,12 @@ fn lossy(room: &mut Room, owner: Side, form: Form, percent: u8, serial: bool) ->
 }
 
 /// Drops all packets except ARP from the active node to the standby. The other direction keeps working.
-pub fn one_way(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn one_way(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let (here, there) = ports(room, owner)?;
     drop_frames(room, &format!("iifname {here} oifname {there} meta protocol != arp drop\n"))?;
     let at = Instant::now();
-    room.pair.idle(if form == Form::Whole { Duration::from_secs(60) } else { span(room, form) })?;
-    let mut values = Values::new();
+    room.pair.idle(if form == ObservationLength::Whole { Duration::from_secs(60) } else { span(room, form) })?;
+    let mut values = Measurements::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     stop_dropping(room)?;
     counted?;
@@ -84,11 +90,11 @@ pub fn one_way(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
 }
 
 /// Loads all cores. Apache is slow then, so only moves and split brains matter.
-pub fn load(room: &mut Room, _owner: Side, form: Form) -> Result<Values> {
+pub fn load(room: &mut ProductPair, _owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let busy = room.load(4)?;
     let at = Instant::now();
     room.pair.idle(span(room, form))?;
-    let mut values = Values::new();
+    let mut values = Measurements::new();
     let counted = count(room, "", at, Instant::now(), &mut values);
     drop(busy);
     counted?;
@@ -96,24 +102,24 @@ pub fn load(room: &mut Room, _owner: Side, form: Form) -> Result<Values> {
     Ok(values)
 }
 
-pub fn load_and_loss(room: &mut Room, owner: Side, form: Form) -> Result<Values> {
+pub fn load_and_loss(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
     let _busy = room.load(4)?;
     lossy(room, owner, form, 20, room.setup.serial)
 }
 
-fn ports(room: &mut Room, owner: Side) -> Result<(String, String)> {
+fn ports(room: &mut ProductPair, owner: PairSide) -> Result<(String, String)> {
     let mut port =
         |who| Ok::<_, anyhow::Error>(room.pair.at_mut(who).node.port().context("the node is powered off")?.to_owned());
     Ok((port(owner)?, port(owner.other())?))
 }
 
-fn drop_frames(room: &Room, rules: &str) -> Result<()> {
+fn drop_frames(room: &ProductPair, rules: &str) -> Result<()> {
     let table = format!(
         "table bridge lab {{\nchain forward {{\ntype filter hook forward priority 0; policy accept;\n{rules}}}\n}}\n"
     );
     room.pair.lab.on_switch(&["nft", &table])?.ok("adding the nft rules").map(drop)
 }
 
-fn stop_dropping(room: &Room) -> Result<()> {
+fn stop_dropping(room: &ProductPair) -> Result<()> {
     room.pair.lab.on_switch(&["nft", "delete table bridge lab"])?.ok("deleting the nft rules").map(drop)
 }

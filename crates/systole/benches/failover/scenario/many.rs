@@ -1,18 +1,18 @@
 //! Measures when the first and the last of many addresses are up after a power failure.
 
-use super::{Form, Values, faults};
-use crate::comparison::room::Room;
+use super::{Measurements, ObservationLength, faults};
+use crate::comparison::room::ProductPair;
 use anyhow::Result;
 use std::time::Duration;
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 /// Products that run a script for each address need minutes for a thousand.
 const TIMEOUT: Duration = Duration::from_secs(400);
 
-pub fn addresses(room: &mut Room, owner: Side, _form: Form) -> Result<Values> {
+pub fn addresses(room: &mut ProductPair, owner: PairSide, _form: ObservationLength) -> Result<Measurements> {
     let at = room.power_cut(owner)?;
     let name = owner.other().name();
-    let up = room.pair.stop().until(TIMEOUT, || room.pair.holders.crowd_up(name))?;
+    let up = room.pair.stop().until(TIMEOUT, || room.pair.holders.extra_addresses_up(name))?;
     let mut values = faults::arrived(room, at, owner.other(), TIMEOUT)?;
     match up {
         Some((first, last)) => {

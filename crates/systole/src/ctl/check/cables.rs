@@ -4,13 +4,13 @@
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use systole_config::{Configuration, InterfaceFact, Medium};
+use systole_config::{Configuration, InterfaceFact, LinkConfig};
 use systole_sys::ethtool;
-use systole_sys::serial::{self, Signals};
+use systole_sys::serial::{self, ModemSignals};
 
 /// The current state of a serial port.
 #[derive(Debug, Serialize)]
-pub struct Cable {
+pub struct SerialPortState {
     tty: PathBuf,
     /// The modem control lines; `None` if the port has none or cannot be opened.
     dcd: Option<bool>,
@@ -22,26 +22,26 @@ pub struct Cable {
 }
 
 /// Inspects each serial link, in ha.cf order.
-pub fn look(configuration: &Configuration) -> Vec<Cable> {
-    let serial = configuration.media.iter().filter_map(|medium| match medium {
-        Medium::Serial { tty, .. } => Some(tty.clone()),
+pub fn inspect_serial_ports(configuration: &Configuration) -> Vec<SerialPortState> {
+    let serial = configuration.links.iter().filter_map(|medium| match medium {
+        LinkConfig::Serial { tty, .. } => Some(tty.clone()),
         _ => None,
     });
     let of = |tty: PathBuf| {
         let others = serial::users(&tty);
-        Cable { others, ..Cable::of(serial::look(&tty), tty) }
+        SerialPortState { others, ..SerialPortState::of(serial::modem_signals(&tty), tty) }
     };
     serial.map(of).collect()
 }
 
-impl Cable {
-    fn of(seen: Result<Option<Signals>, impl ToString>, tty: PathBuf) -> Cable {
+impl SerialPortState {
+    fn of(seen: Result<Option<ModemSignals>, impl ToString>, tty: PathBuf) -> SerialPortState {
         let (signals, fault) = match seen {
             Ok(signals) => (signals, None),
             Err(fault) => (None, Some(fault.to_string())),
         };
         let (dcd, dsr, cts) = (signals.map(|s| s.dcd), signals.map(|s| s.dsr), signals.map(|s| s.cts));
-        Cable { tty, dcd, dsr, cts, fault, others: Vec::new() }
+        SerialPortState { tty, dcd, dsr, cts, fault, others: Vec::new() }
     }
 
     fn line(&self) -> String {
@@ -75,17 +75,20 @@ impl Cable {
 
 /// Returns the heartbeat interfaces whose link stays up after power-off because of Wake-on-LAN. Skips interfaces with
 /// service addresses: they go through a switch, so the peer would not see the carrier drop anyway.
-pub fn lit(configuration: &Configuration, interfaces: &[InterfaceFact]) -> Vec<String> {
+pub fn wake_on_lan_interfaces(configuration: &Configuration, interfaces: &[InterfaceFact]) -> Vec<String> {
     let resources = || configuration.groups.iter().flat_map(|group| &group.resources);
     let serves =
         |interface: &InterfaceFact| resources().filter_map(|r| r.address()).any(|spec| interface.holds(spec.ip));
-    let media: BTreeSet<String> = configuration.media.iter().map(|medium| medium.link().0.to_string()).collect();
+    let media: BTreeSet<String> = configuration.links.iter().map(|medium| medium.link().0.to_string()).collect();
     let cards = interfaces.iter().filter(|interface| media.contains(&interface.name) && !serves(interface));
     // Only root can query Wake-on-LAN, so other users get no result.
-    cards.filter(|card| matches!(ethtool::wakes(&card.name), Ok(Some(true)))).map(|card| card.name.clone()).collect()
+    cards
+        .filter(|card| matches!(ethtool::has_wake_on_lan(&card.name), Ok(Some(true))))
+        .map(|card| card.name.clone())
+        .collect()
 }
 
-fn lit_line(card: &String) -> String {
+fn wake_on_lan_line(card: &String) -> String {
     format!(
         "  cable   {card}: Wake-on-LAN keeps the link up while this node is off, so a directly connected peer \
          cannot see the power failure. Fix: ethtool -s {card} wol d\n"
@@ -93,21 +96,22 @@ fn lit_line(card: &String) -> String {
 }
 
 /// Formats the serial ports and Wake-on-LAN interfaces as lines of the summary.
-pub fn human(cables: &[Cable], lit: &[String]) -> String {
-    let lines: String = cables.iter().map(Cable::line).chain(lit.iter().map(lit_line)).collect();
+pub fn human(cables: &[SerialPortState], lit: &[String]) -> String {
+    let lines: String = cables.iter().map(SerialPortState::line).chain(lit.iter().map(wake_on_lan_line)).collect();
     if lines.is_empty() { lines } else { lines + "\n" }
 }
 
 #[cfg(test)]
 #[test]
-fn a_port_is_told_in_one_line() {
-    let line = |seen| Cable::of(seen, "/dev/ttyS0".into()).line();
-    let signals = |dcd| Ok(Some(Signals { dcd, dsr: dcd, cts: true }));
+fn port_state_is_described_in_one_line() {
+    let line = |seen| SerialPortState::of(seen, "/dev/ttyS0".into()).line();
+    let signals = |dcd| Ok(Some(ModemSignals { dcd, dsr: dcd, cts: true }));
     assert!(line(signals(true)).contains("DCD up, DSR up, CTS up: the cable appears to signal"));
     assert!(line(signals(false)).contains("DCD down, DSR down, CTS up: the peer is off"));
     assert!(line(Ok(None)).contains("no modem control lines"));
     assert_eq!(line(Err("there is no such device")), "  cable   /dev/ttyS0: there is no such device\n");
-    let shared = Cable { others: vec!["agetty".into()], ..Cable::of(signals(true), "/dev/ttyS0".into()) };
+    let shared =
+        SerialPortState { others: vec!["agetty".into()], ..SerialPortState::of(signals(true), "/dev/ttyS0".into()) };
     assert!(shared.line().ends_with("systemctl disable --now serial-getty@ttyS0\n"));
     assert!(human(&[], &["eth1".into()]).ends_with("ethtool -s eth1 wol d\n\n"));
 }

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use systole_config::watching::Check;
-use systole_config::{Configuration, Diagnostic, FileKind, Group, Severity};
+use systole_config::watching::CheckSpec;
+use systole_config::{Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
 
 /// Returns a warning for each missing or non-executable program of a group that may run on this node.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
@@ -27,15 +27,15 @@ pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     warnings
 }
 
-fn program(check: Option<&Check>) -> Option<&Path> {
+fn program(check: Option<&CheckSpec>) -> Option<&Path> {
     match check? {
-        Check::Cmd(path) => Some(path),
+        CheckSpec::Cmd(path) => Some(path),
         _ => None,
     }
 }
 
 /// Returns whether the path is below one of the group's mount points, where it exists only while the group runs.
-fn is_on_disk_of(group: &Group, path: &Path) -> bool {
+fn is_on_disk_of(group: &ResourceGroup, path: &Path) -> bool {
     let disks = group.resources.iter().filter(|resource| resource.is_disk());
     disks
         .flat_map(|disk| &disk.arguments)

@@ -1,13 +1,13 @@
 //! Summarises a valid configuration: nodes, links, ping nodes, groups, and the driver of each resource.
 
 use crate::hands::hooks::STATUS;
-use crate::hands::hooks::script::{self, Verdict};
+use crate::hands::hooks::script::{self, ScriptVerdict};
 use crate::hands::network::{HandoverError, can_hand_over};
 use crate::verdict::detection;
 use std::path::Path;
 use systole_config::{Configuration, Resource, ResourceKind, duration};
-use systole_core::status::{Detection, DetectionLimit};
-use systole_core::{GroupSettings, Settings};
+use systole_core::status::{DetectionLimit, DetectionTime};
+use systole_core::{ClusterSettings, GroupSettings};
 
 /// Formats the summary as text.
 pub fn human(configuration: &Configuration, uname: &str) -> String {
@@ -26,9 +26,9 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     ];
     text.push_str(&format!("  timing  {}\n", times.join(", ")));
     if let Some(profile) = configuration.profile {
-        text.push_str(&format!("  profile {}: {}\n", profile.word(), profile.demands()));
+        text.push_str(&format!("  profile {}: {}\n", profile.word(), profile.requirements()));
     }
-    for medium in &configuration.media {
+    for medium in &configuration.links {
         text.push_str(&format!("  link    {medium}\n"));
     }
     if let Some(third) = &core.third {
@@ -36,7 +36,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
         text.push_str(&format!(
             "  quorum  2 of 3 votes needed, with {} as the third vote; an active node without quorum stops \
              after {lease} s\n",
-            third.voice
+            third.voter
         ));
     }
     for fence in &configuration.fences {
@@ -49,7 +49,7 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
     }
     if let Some(protection) = &configuration.protection {
         text.push_str(&format!("  keys    {}\n", protection.describe()));
-        text.extend(protection.lacks().map(|lacks| format!("          {lacks}\n")));
+        text.extend(protection.encryption_advice().map(|lacks| format!("          {lacks}\n")));
     }
     for (group, settings) in configuration.groups.iter().zip(&core.groups) {
         let name = group.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
@@ -67,7 +67,10 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
             text.push_str(
                 "          warm standby: services with warm=yes run on every node; only the other resources move\n",
             );
-            text.push_str(&format!("          switchovers {}\n", moves(core.nodes.len(), &group.resources)));
+            text.push_str(&format!(
+                "          switchovers {}\n",
+                switchover_effect(core.nodes.len(), &group.resources)
+            ));
         }
     }
     text.push_str(&hooks(&configuration.directory.join("rc.d")));
@@ -76,8 +79,8 @@ pub fn human(configuration: &Configuration, uname: &str) -> String {
 }
 
 /// Describes the group's failure detection time. `None` if the group has no automatic failover.
-fn failover_time(core: &Settings, group: &GroupSettings) -> Option<String> {
-    let detection = Detection::configured(core, group);
+fn failover_time(core: &ClusterSettings, group: &GroupSettings) -> Option<String> {
+    let detection = DetectionTime::configured(core, group);
     let condition = match detection.limit {
         DetectionLimit::HostProbe => " at best; `systole status` on the standby shows the current value",
         _ => "",
@@ -87,7 +90,7 @@ fn failover_time(core: &Settings, group: &GroupSettings) -> Option<String> {
 }
 
 /// Describes what a switchover of a warm group does to open connections.
-fn moves(nodes: usize, resources: &[Resource]) -> String {
+fn switchover_effect(nodes: usize, resources: &[Resource]) -> String {
     let moved = |r: &&Resource| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo);
     let why = match resources.iter().filter(moved).find(|r| r.watching.warm != Some(true)) {
         Some(cold) => format!("{} does not have warm=yes", cold.word),
@@ -105,9 +108,9 @@ fn moves(nodes: usize, resources: &[Resource]) -> String {
 fn hooks(directory: &Path) -> String {
     let line = |name: &str, what: String| format!("  script  rc.d/{name}: {what}\n");
     let mut text = match script::judge(&directory.join(STATUS)) {
-        Verdict::Absent => String::new(),
-        Verdict::Run => line(STATUS, "runs when a peer's state changes".to_owned()),
-        Verdict::Refused(why) => line(STATUS, format!("not run: {why}")),
+        ScriptVerdict::Absent => String::new(),
+        ScriptVerdict::Run => line(STATUS, "runs when a peer's state changes".to_owned()),
+        ScriptVerdict::Refused(why) => line(STATUS, format!("not run: {why}")),
     };
     for name in script::unused(directory) {
         let why = script::why_unused(&name);

@@ -34,18 +34,18 @@ fn paths(root: &Path) -> Paths {
 }
 
 fn check(root: &Path, fix: bool) -> ExitCode {
-    run(&CheckArgs { fix, format: Format::Human }, &paths(root))
+    run(&CheckArgs { fix, format: CheckFormat::Human }, &paths(root))
 }
 
 /// Returns the text output and the JSON output.
 fn output(root: &Path) -> (String, String) {
     let (sources, around) = surroundings::gather(&paths(root));
-    let outcome = Outcome { reading: read(&sources, &around), applied: None, failed: None };
+    let outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
     (outcome.human(&sources, &around, &Renderer::plain()), outcome.json(&around))
 }
 
 #[test]
-fn faults_are_shown_with_their_line_and_the_mended_files() {
+fn errors_are_shown_with_their_line_and_a_fix_preview() {
     let root = faulty();
     let (human, json) = output(root.path());
     for part in
@@ -88,7 +88,7 @@ fn fix_writes_and_keeps_the_old_files() {
 }
 
 #[test]
-fn what_was_understood_is_told() {
+fn valid_configuration_is_summarised() {
     let root = directory(
         "node alpha beta\nucast lo 192.0.2.7\nauto_failback on\n",
         "alpha IPaddr2::192.0.2.9/24/lo apache\n#@ name=web\n",

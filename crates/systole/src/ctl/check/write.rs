@@ -1,18 +1,18 @@
 //! Replaces configuration files atomically.
 
-use crate::state::{Directory, Store, Writer};
+use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::Context;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use systole_config::{Fixed, FixedFile};
+use systole_config::{FixResult, FixedFile};
 
 /// Sets the permissions, then writes the files. Returns a description of each change.
 ///
 /// # Errors
 /// A file cannot be changed. Earlier changes are not rolled back.
-pub fn all(fixed: &Fixed) -> anyhow::Result<Vec<String>> {
+pub fn all(fixed: &FixResult) -> anyhow::Result<Vec<String>> {
     let mut done = Vec::new();
     for (path, mode) in &fixed.chmod {
         fs::set_permissions(path, Permissions::from_mode(*mode))
@@ -46,12 +46,12 @@ pub fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
 
 /// Resolves symbolic links, and returns a store for the file's directory that preserves its mode and owner, along with
 /// its real path and name.
-fn store_of(path: &Path) -> io::Result<(Store<Directory>, PathBuf, String)> {
+fn store_of(path: &Path) -> io::Result<(StateStore<DiskDirectory>, PathBuf, String)> {
     let target = fs::canonicalize(path)?;
     let facts = fs::metadata(&target)?;
     let (Some(directory), Some(name)) = (target.parent(), target.file_name().and_then(|name| name.to_str())) else {
         return Err(io::Error::other("the file name is not valid UTF-8"));
     };
-    let directory = Directory::new(directory).owned_by(facts.uid(), facts.gid(), facts.mode() & 0o7777);
-    Ok((Store::new(directory, Writer::Command), target.clone(), name.to_owned()))
+    let directory = DiskDirectory::new(directory).owned_by(facts.uid(), facts.gid(), facts.mode() & 0o7777);
+    Ok((StateStore::new(directory, WriterProcess::Command), target.clone(), name.to_owned()))
 }

@@ -1,19 +1,21 @@
 //! The requests that commands send to the daemon, each with its response type and timeout.
 
-use crate::ctl::status::Seen;
-use crate::protocol::{Compared, Delivered, ProbedAddress, StoryOf, Told, Want, Wanted};
+use crate::ctl::status::StatusReport;
+use crate::protocol::{
+    ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
+};
 use crate::text::clean;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use systole_core::{Answer, Ask, NodeName};
+use systole_core::{ClusterRequest, ClusterResponse, NodeName};
 
 /// A request to the daemon.
-pub trait Query {
+pub trait ControlQuery {
     type Answer;
     /// The default timeout. The hands process waits 2 s for the heart process, so this only expires if it hangs itself.
     const WITHIN: Duration = Duration::from_secs(5);
-    fn wanted(self) -> Wanted;
-    fn read(told: Told) -> Option<Self::Answer>;
+    fn wanted(self) -> RequestKind;
+    fn read(told: ControlResponse) -> Option<Self::Answer>;
     fn with_level(&self) -> bool {
         false
     }
@@ -24,13 +26,13 @@ macro_rules! query {
     ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr $(, level: $level:literal)?) => {
         pub struct $name;
 
-        impl Query for $name {
+        impl ControlQuery for $name {
             type Answer = $answer;
             const WITHIN: Duration = Duration::from_secs($seconds);
-            fn wanted(self) -> Wanted {
+            fn wanted(self) -> RequestKind {
                 $wanted
             }
-            fn read(told: Told) -> Option<$answer> {
+            fn read(told: ControlResponse) -> Option<$answer> {
                 Some(told).and_then($read)
             }
             $(fn with_level(&self) -> bool {
@@ -40,28 +42,28 @@ macro_rules! query {
     };
 }
 
-query!(Look -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read);
-query!(WithLevel -> Seen, 5 s, Wanted::Ask(Ask::Status), Explain::read, level: true);
-query!(ReadKeys -> String, 12 s, Wanted::Want(Want::Keys), Ask::read);
-query!(Probes -> Vec<ProbedAddress>, 5 s, Wanted::Want(Want::Probes), |told| told.probes);
+query!(StatusQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read);
+query!(StatusWithLevelQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read, level: true);
+query!(ReadKeys -> String, 12 s, RequestKind::Want(HandsRequest::Keys), ClusterRequest::read);
+query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |told| told.probes);
 // These two are slow, because the peers send their data in many parts.
-query!(History -> BTreeMap<NodeName, StoryOf>, 60 s, Wanted::Want(Want::History), |told| told.history);
-query!(Compare -> Compared, 60 s, Wanted::Compare(true), |told| told.compared);
+query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |told| told.history);
+query!(Compare -> ConfigComparison, 60 s, RequestKind::Compare(true), |told| told.compared);
 // Recipients are notified in parallel, with a timeout of 30 s each.
-query!(TestNotices -> Vec<Delivered>, 45 s, Wanted::Want(Want::Notices), |told| told.notified);
+query!(TestNotifications -> Vec<DeliveryReport>, 45 s, RequestKind::Want(HandsRequest::Notices), |told| told.notified);
 
 /// Requests the status and the latest decisions about each group.
-pub struct Explain {
+pub struct ExplainQuery {
     pub level: bool,
 }
 
-impl Query for Explain {
-    type Answer = Seen;
-    fn wanted(self) -> Wanted {
-        Wanted::Explain(true)
+impl ControlQuery for ExplainQuery {
+    type Answer = StatusReport;
+    fn wanted(self) -> RequestKind {
+        RequestKind::Explain(true)
     }
-    fn read(told: Told) -> Option<Seen> {
-        Seen::of(told).ok()
+    fn read(told: ControlResponse) -> Option<StatusReport> {
+        StatusReport::of(told).ok()
     }
     fn with_level(&self) -> bool {
         self.level
@@ -69,12 +71,12 @@ impl Query for Explain {
 }
 
 /// An operator's command. The response is a message, sent when the operation has finished.
-impl Query for Ask {
+impl ControlQuery for ClusterRequest {
     type Answer = String;
-    fn wanted(self) -> Wanted {
-        Wanted::Ask(self)
+    fn wanted(self) -> RequestKind {
+        RequestKind::Ask(self)
     }
-    fn read(told: Told) -> Option<String> {
-        if let Answer::Done { said } = told.reply.answer { Some(clean(&said, 4096)) } else { None }
+    fn read(told: ControlResponse) -> Option<String> {
+        if let ClusterResponse::Done { said } = told.reply.answer { Some(clean(&said, 4096)) } else { None }
     }
 }

@@ -10,7 +10,7 @@ use super::log_line;
 use crate::ctl::client::ClientError;
 use std::io::Write;
 use std::process::ExitCode;
-use systole_core::Status;
+use systole_core::ClusterStatus;
 
 /// A negative answer, or no daemon.
 const NO: u8 = 1;
@@ -41,32 +41,32 @@ Exit status: 0 yes, 1 no or not running, 11 wrong parameter, 12 no answer within
 
 /// The exit status and output of a query. `plain_error` is printed as is, `error` in log format.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Said {
+struct ToolOutput {
     code: u8,
     out: String,
     plain_error: String,
     error: String,
 }
 
-impl Said {
-    fn out(code: u8, out: impl Into<String>) -> Said {
-        Said { code, out: out.into(), ..Said::default() }
+impl ToolOutput {
+    fn out(code: u8, out: impl Into<String>) -> ToolOutput {
+        ToolOutput { code, out: out.into(), ..ToolOutput::default() }
     }
 
     /// Creates an error that is printed as is.
-    fn plain(code: u8, text: &str) -> Said {
-        Said { code, plain_error: format!("{text}\n"), ..Said::default() }
+    fn plain(code: u8, text: &str) -> ToolOutput {
+        ToolOutput { code, plain_error: format!("{text}\n"), ..ToolOutput::default() }
     }
 
     /// Creates an error that is printed in log format.
-    fn error(code: u8, text: impl Into<String>) -> Said {
-        Said { code, error: text.into(), ..Said::default() }
+    fn error(code: u8, text: impl Into<String>) -> ToolOutput {
+        ToolOutput { code, error: text.into(), ..ToolOutput::default() }
     }
 }
 
 /// The sub-commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sub {
+enum StatusSubcommand {
     HbStatus,
     ListNodes,
     NodeStatus,
@@ -80,20 +80,20 @@ enum Sub {
     HbParameter,
 }
 
-impl Sub {
-    fn of(word: &str) -> Option<Sub> {
+impl StatusSubcommand {
+    fn of(word: &str) -> Option<StatusSubcommand> {
         Some(match word {
-            "hbstatus" => Sub::HbStatus,
-            "listnodes" => Sub::ListNodes,
-            "nodestatus" => Sub::NodeStatus,
-            "nodetype" => Sub::NodeType,
-            "nodeweight" => Sub::NodeWeight,
-            "nodesite" => Sub::NodeSite,
-            "listhblinks" => Sub::ListHbLinks,
-            "hblinkstatus" => Sub::HbLinkStatus,
-            "clientstatus" => Sub::ClientStatus,
-            "rscstatus" => Sub::RscStatus,
-            "hbparameter" => Sub::HbParameter,
+            "hbstatus" => StatusSubcommand::HbStatus,
+            "listnodes" => StatusSubcommand::ListNodes,
+            "nodestatus" => StatusSubcommand::NodeStatus,
+            "nodetype" => StatusSubcommand::NodeType,
+            "nodeweight" => StatusSubcommand::NodeWeight,
+            "nodesite" => StatusSubcommand::NodeSite,
+            "listhblinks" => StatusSubcommand::ListHbLinks,
+            "hblinkstatus" => StatusSubcommand::HbLinkStatus,
+            "clientstatus" => StatusSubcommand::ClientStatus,
+            "rscstatus" => StatusSubcommand::RscStatus,
+            "hbparameter" => StatusSubcommand::HbParameter,
             _ => return None,
         })
     }
@@ -101,7 +101,7 @@ impl Sub {
 
 /// Options and parameters, which may be given in any order.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Words {
+struct ToolArguments {
     sentence: bool,
     verbose: bool,
     normal: bool,
@@ -110,11 +110,11 @@ struct Words {
     rest: Vec<String>,
 }
 
-impl Words {
+impl ToolArguments {
     /// # Errors
     /// Fails on an unknown option.
-    fn read(sub: Sub, words: &[String]) -> anyhow::Result<Words> {
-        let mut found = Words::default();
+    fn read(sub: StatusSubcommand, words: &[String]) -> anyhow::Result<ToolArguments> {
+        let mut found = ToolArguments::default();
         let mut words = words.iter();
         while let Some(word) = words.next() {
             let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) else {
@@ -127,7 +127,7 @@ impl Words {
                     'm' => found.sentence = true,
                     'v' => found.verbose = true,
                     'n' => found.normal = true,
-                    'p' if sub != Sub::HbParameter => found.ping = true,
+                    'p' if sub != StatusSubcommand::HbParameter => found.ping = true,
                     'p' => {
                         let glued = letters.by_ref().collect::<String>();
                         found.parameter = if glued.is_empty() { words.next().cloned() } else { Some(glued) };
@@ -144,7 +144,7 @@ impl Words {
 /// Called as `cl_status`.
 pub fn main() -> ExitCode {
     let words = super::arguments();
-    let said = said(&words, || super::status(&super::paths()), || parameter::file(&super::paths()));
+    let said = evaluate(&words, || super::status(&super::paths()), || parameter::file(&super::paths()));
     // A closed pipe (`| head`) must not change the exit status.
     let _ = std::io::stdout().lock().write_all(said.out.as_bytes());
     let _ = std::io::stderr().lock().write_all(said.plain_error.as_bytes());
@@ -153,43 +153,43 @@ pub fn main() -> ExitCode {
 }
 
 /// Evaluates a command line. `ask` fetches the status and is called at most once; `ha_cf` reads that file.
-fn said(
+fn evaluate(
     words: &[String],
-    ask: impl FnOnce() -> Result<Status, ClientError>,
+    ask: impl FnOnce() -> Result<ClusterStatus, ClientError>,
     ha_cf: impl FnOnce() -> anyhow::Result<String>,
-) -> Said {
-    let Some((first, rest)) = words.split_first() else { return Said::out(0, USAGE) };
+) -> ToolOutput {
+    let Some((first, rest)) = words.split_first() else { return ToolOutput::out(0, USAGE) };
     if matches!(first.as_str(), "-h" | "--help" | "-?") {
-        return Said::out(0, USAGE);
+        return ToolOutput::out(0, USAGE);
     }
-    let Some(sub) = Sub::of(first) else {
-        return Said::error(BAD_PARAMETER, format!("{first}: invalid sub-command."));
+    let Some(sub) = StatusSubcommand::of(first) else {
+        return ToolOutput::error(BAD_PARAMETER, format!("{first}: invalid sub-command."));
     };
     // Like Heartbeat, report a missing daemon before any invalid argument.
     let status = match ask() {
         Ok(status) => status,
         Err(why) => return without(sub, &why),
     };
-    match Words::read(sub, rest) {
-        Ok(words) if sub == Sub::HbParameter => parameter::said(&words, ha_cf),
-        Ok(words) => answers::said(sub, &words, &status),
-        Err(text) => Said::error(BAD_PARAMETER, format!("{first}: {text}")),
+    match ToolArguments::read(sub, rest) {
+        Ok(words) if sub == StatusSubcommand::HbParameter => parameter::answer(&words, ha_cf),
+        Ok(words) => answers::answer(sub, &words, &status),
+        Err(text) => ToolOutput::error(BAD_PARAMETER, format!("{first}: {text}")),
     }
 }
 
 /// Returns the output for a daemon that cannot be queried.
-fn without(sub: Sub, why: &ClientError) -> Said {
+fn without(sub: StatusSubcommand, why: &ClientError) -> ToolOutput {
     let reason = format!("REASON: {why}");
     match why {
-        ClientError::NoDaemon { .. } if sub == Sub::HbStatus => {
-            Said::out(NO, "Heartbeat is stopped on this machine.\n")
+        ClientError::NoDaemon { .. } if sub == StatusSubcommand::HbStatus => {
+            ToolOutput::out(NO, "Heartbeat is stopped on this machine.\n")
         }
-        ClientError::NoDaemon { .. } => Said::error(NO, format!("Cannot signon with heartbeat\n{reason}")),
-        ClientError::Late { .. } => Said::error(TIMEOUT, format!("Cannot signon with heartbeat\n{reason}")),
-        ClientError::Forbidden { .. } if sub == Sub::HbStatus => {
+        ClientError::NoDaemon { .. } => ToolOutput::error(NO, format!("Cannot signon with heartbeat\n{reason}")),
+        ClientError::Timeout { .. } => ToolOutput::error(TIMEOUT, format!("Cannot signon with heartbeat\n{reason}")),
+        ClientError::Forbidden { .. } if sub == StatusSubcommand::HbStatus => {
             let out = "Heartbeat is apparently running on this machine, but refuses my connection\n";
-            Said { out: out.into(), ..Said::error(OTHER, reason) }
+            ToolOutput { out: out.into(), ..ToolOutput::error(OTHER, reason) }
         }
-        _ => Said::error(OTHER, format!("Cannot signon with heartbeat\n{reason}")),
+        _ => ToolOutput::error(OTHER, format!("Cannot signon with heartbeat\n{reason}")),
     }
 }

@@ -29,7 +29,7 @@ Usage: heartbeat [-dDfklMrsvVW]
 
 /// The action selected by the options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Act {
+enum HeartbeatAction {
     Start { foreground: bool },
     Status,
     Stop,
@@ -54,15 +54,15 @@ pub fn main() -> ExitCode {
     remarks.iter().for_each(|remark| eprintln!("heartbeat: {remark}"));
     let paths = super::paths();
     match act {
-        Act::Start { foreground } => start::run(&paths, foreground),
-        Act::Status => status(&paths),
-        Act::Stop => stop::run(&paths),
-        Act::Reload => reload(&paths),
-        Act::Defaults { wiki } => {
+        HeartbeatAction::Start { foreground } => start::run(&paths, foreground),
+        HeartbeatAction::Status => status(&paths),
+        HeartbeatAction::Stop => stop::run(&paths),
+        HeartbeatAction::Reload => reload(&paths),
+        HeartbeatAction::Defaults { wiki } => {
             print!("{}", defaults(wiki));
             ExitCode::SUCCESS
         }
-        Act::Version => {
+        HeartbeatAction::Version => {
             println!("{} (systole; understands Heartbeat 3.0.6)", crate::VERSION);
             ExitCode::SUCCESS
         }
@@ -70,18 +70,18 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses the options into an action and warnings about ignored options.
-fn read(words: &[String]) -> anyhow::Result<(Act, Vec<&'static str>)> {
+fn read(words: &[String]) -> anyhow::Result<(HeartbeatAction, Vec<&'static str>)> {
     let (mut act, mut foreground, mut remarks) = (None, false, Vec::new());
     for word in words {
         let letters = word.strip_prefix('-').filter(|letters| !letters.is_empty() && !letters.starts_with('-'));
         for letter in letters.with_context(|| format!("unknown option {word}"))?.chars() {
             let wanted = match letter {
-                's' => Act::Status,
-                'k' => Act::Stop,
-                'r' => Act::Reload,
-                'D' => Act::Defaults { wiki: false },
-                'W' => Act::Defaults { wiki: true },
-                'V' => Act::Version,
+                's' => HeartbeatAction::Status,
+                'k' => HeartbeatAction::Stop,
+                'r' => HeartbeatAction::Reload,
+                'D' => HeartbeatAction::Defaults { wiki: false },
+                'W' => HeartbeatAction::Defaults { wiki: true },
+                'V' => HeartbeatAction::Version,
                 'f' => {
                     foreground = true;
                     continue;
@@ -111,7 +111,7 @@ fn read(words: &[String]) -> anyhow::Result<(Act, Vec<&'static str>)> {
             act = Some(wanted);
         }
     }
-    Ok((act.unwrap_or(Act::Start { foreground }), remarks))
+    Ok((act.unwrap_or(HeartbeatAction::Start { foreground }), remarks))
 }
 
 fn status(paths: &Paths) -> ExitCode {
@@ -130,7 +130,7 @@ fn reload(paths: &Paths) -> ExitCode {
         eprintln!("heartbeat: nothing to reload, because the daemon is not running; run `heartbeat` to start it");
         return ExitCode::from(1);
     };
-    if let Err(code) = start::good_files(paths, "the daemon keeps running with its previous configuration") {
+    if let Err(code) = start::check_configuration(paths, "the daemon keeps running with its previous configuration") {
         return code;
     }
     let changed = running::changed_files(paths, pid).join(", ");
@@ -162,22 +162,22 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn act(line: &str) -> anyhow::Result<Act> {
+    fn act(line: &str) -> anyhow::Result<HeartbeatAction> {
         read(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>()).map(|(act, _)| act)
     }
 
     #[test]
-    fn options_of_old() {
+    fn classic_options_are_parsed() {
         for (line, wanted) in [
-            ("", Act::Start { foreground: false }),
-            ("-d -d", Act::Start { foreground: false }),
-            ("-fl", Act::Start { foreground: true }),
-            ("-s", Act::Status),
-            ("-k", Act::Stop),
-            ("-r", Act::Reload),
-            ("-D", Act::Defaults { wiki: false }),
-            ("-W", Act::Defaults { wiki: true }),
-            ("-V", Act::Version),
+            ("", HeartbeatAction::Start { foreground: false }),
+            ("-d -d", HeartbeatAction::Start { foreground: false }),
+            ("-fl", HeartbeatAction::Start { foreground: true }),
+            ("-s", HeartbeatAction::Status),
+            ("-k", HeartbeatAction::Stop),
+            ("-r", HeartbeatAction::Reload),
+            ("-D", HeartbeatAction::Defaults { wiki: false }),
+            ("-W", HeartbeatAction::Defaults { wiki: true }),
+            ("-V", HeartbeatAction::Version),
         ] {
             assert_eq!(act(line).unwrap(), wanted, "{line}");
         }

@@ -1,11 +1,11 @@
 //! Error lines in the format of Heartbeat's tools: time, host, tool, pid and level.
 
-use crate::time::Local;
+use crate::time::LocalTimestamp;
 use systole_sys::wait::wall_ms;
 
 /// Returns the current local time, such as `Nov 22 17:32:54`.
 pub fn stamp() -> String {
-    Local::at(wall_ms()).stamp("0")
+    LocalTimestamp::at(wall_ms()).stamp("0")
 }
 
 /// Prints each line of `text` as an error of the given tool.

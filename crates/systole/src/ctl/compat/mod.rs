@@ -8,13 +8,13 @@ mod moves;
 mod nodes;
 mod respawn;
 
-use crate::ctl::client::{Client, ClientError, Look};
+use crate::ctl::client::{ClientError, ControlClient, StatusQuery};
 use crate::ctl::directories;
 use crate::paths::{Paths, RUN_DIR, STATE_DIR};
 use crate::verdict::FRESH_MS;
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::Status;
+use systole_core::ClusterStatus;
 
 /// Heartbeat's timeout for `cl_status` queries.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -48,11 +48,11 @@ fn arguments() -> Vec<String> {
 }
 
 /// Fetches the current status, waiting at most five seconds.
-fn status(paths: &Paths) -> Result<Status, ClientError> {
-    match Client::of(paths).within(WITHIN).ask(Look) {
+fn status(paths: &Paths) -> Result<ClusterStatus, ClientError> {
+    match ControlClient::of(paths).within(WITHIN).request(StatusQuery) {
         Ok(seen) if seen.age_ms < FRESH_MS => Ok(*seen.status),
         // Treat an unresponsive heart process as a timeout, so that a stale status is not reported as current.
-        Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Late { after: WITHIN }),
+        Ok(_) | Err(ClientError::NoStatus { silent: true, .. }) => Err(ClientError::Timeout { after: WITHIN }),
         Err(error) => Err(error),
     }
 }

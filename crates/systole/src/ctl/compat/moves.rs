@@ -2,26 +2,26 @@
 
 use super::{log_line, status};
 use crate::ctl::ask::outcome;
-use crate::ctl::client::Client;
+use crate::ctl::client::ControlClient;
 use crate::text::clean;
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{Ask, Which};
+use systole_core::{ClusterRequest, GroupSelection};
 
 /// Longer than the three minutes after which the core reports a move as failed.
 const WITHIN: Duration = Duration::from_secs(200);
 
 /// Called as `hb_standby`.
 pub fn standby() -> ExitCode {
-    run("hb_standby", |which| Ask::Standby { which })
+    run("hb_standby", |which| ClusterRequest::Standby { which })
 }
 
 /// Called as `hb_takeover`.
 pub fn takeover() -> ExitCode {
-    run("hb_takeover", |which| Ask::Takeover { which })
+    run("hb_takeover", |which| ClusterRequest::Takeover { which })
 }
 
-fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
+fn run(tool: &str, ask: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
     let (word, which) = match word(&super::arguments()) {
         Ok(found) => found,
         Err(wrong) => {
@@ -38,10 +38,10 @@ fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
         eprintln!("{tool}: {why}");
         return ExitCode::from(1);
     }
-    if matches!(ask, Ask::Standby { .. }) {
+    if matches!(ask, ClusterRequest::Standby { .. }) {
         println!("{} Going standby [{word}].", log_line::stamp());
     }
-    let (code, said) = outcome(Client::of(&super::paths()).within(WITHIN).ask(ask));
+    let (code, said) = outcome(ControlClient::of(&super::paths()).within(WITHIN).request(ask));
     if code == 0 {
         println!("{said}")
     } else {
@@ -54,12 +54,12 @@ fn run(tool: &str, ask: fn(Which) -> Ask) -> ExitCode {
 ///
 /// # Errors
 /// Returns the invalid argument, or `None` if help was requested.
-fn word(arguments: &[String]) -> Result<(&'static str, Which), Option<String>> {
+fn word(arguments: &[String]) -> Result<(&'static str, GroupSelection), Option<String>> {
     match arguments.first().map(String::as_str) {
-        None | Some("all") => Ok(("all", Which::All)),
-        Some("local") => Ok(("local", Which::Local)),
-        Some("foreign") => Ok(("foreign", Which::Foreign)),
-        Some("failback") => Ok(("failback", Which::Failback)),
+        None | Some("all") => Ok(("all", GroupSelection::All)),
+        Some("local") => Ok(("local", GroupSelection::Local)),
+        Some("foreign") => Ok(("foreign", GroupSelection::Foreign)),
+        Some("failback") => Ok(("failback", GroupSelection::Failback)),
         Some("-h" | "--help") => Err(None),
         Some(other) => Err(Some(other.to_owned())),
     }
@@ -72,10 +72,10 @@ mod tests {
     #[test]
     fn four_words_and_a_default() {
         let word = |text: &str| word(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
-        assert_eq!(word(""), Ok(("all", Which::All)));
-        assert_eq!(word("local"), Ok(("local", Which::Local)));
-        assert_eq!(word("foreign"), Ok(("foreign", Which::Foreign)));
-        assert_eq!(word("failback"), Ok(("failback", Which::Failback)));
+        assert_eq!(word(""), Ok(("all", GroupSelection::All)));
+        assert_eq!(word("local"), Ok(("local", GroupSelection::Local)));
+        assert_eq!(word("foreign"), Ok(("foreign", GroupSelection::Foreign)));
+        assert_eq!(word("failback"), Ok(("failback", GroupSelection::Failback)));
         assert_eq!(word("ALL"), Err(Some("ALL".to_owned())));
         assert_eq!(word("--help"), Err(None));
     }

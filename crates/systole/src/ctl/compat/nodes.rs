@@ -58,10 +58,10 @@ fn list(nodes: &[NodeName]) -> String {
     nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
 }
 
-type Verdict = fn(&[NodeName], &[NodeName]) -> anyhow::Result<String>;
+type NodeToolHandler = fn(&[NodeName], &[NodeName]) -> anyhow::Result<String>;
 
 /// Prints the usage if arguments are missing. Otherwise calls `verdict` with the named nodes and the configured ones.
-fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
+fn answer(tool: &str, usage: &str, least: usize, verdict: NodeToolHandler) -> ExitCode {
     let words = super::arguments();
     if words.len() < least || words.iter().any(|word| matches!(word.as_str(), "-h" | "--help")) {
         eprintln!("usage: {tool} {usage}");
@@ -83,7 +83,7 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: Verdict) -> ExitCode {
     }
 }
 
-fn judge(words: &[String], known: &[NodeName], verdict: Verdict) -> anyhow::Result<String> {
+fn judge(words: &[String], known: &[NodeName], verdict: NodeToolHandler) -> anyhow::Result<String> {
     let names = words.iter().map(|word| {
         NodeName::new(word).map_err(|error| anyhow!("'{}' is not a valid node name: {error}", clean(word, 200)))
     });

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, ExitStatus};
 use std::time::{Duration, Instant};
-use systole_sys::signals::{Signal, Signals};
+use systole_sys::signals::{Signal, SignalPipe};
 use systole_sys::spawn::kill_group;
 use systole_sys::wait::{PollFd, PollFlags, poll};
 
@@ -17,7 +17,7 @@ const MAGIC: u8 = 100;
 /// A program that exits within this time is restarted only after the same delay, to limit the load of a crash loop.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time between SIGTERM and SIGKILL.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const USAGE: &str = "\
 Usage: cl_respawn [-m code] [-i ms] [-w ms] [-p pidfile] program [arguments]
@@ -29,7 +29,7 @@ Exit status: 0 after that exit status or a signal, 1 cannot start, 2 invalid arg
 
 /// The parsed command line.
 #[derive(Debug, PartialEq, Eq)]
-struct Task {
+struct RespawnOptions {
     magic: u8,
     pidfile: Option<PathBuf>,
     program: Vec<String>,
@@ -60,8 +60,8 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses options up to the first other argument. The remaining arguments belong to the program.
-fn read(words: &[String]) -> Result<Task> {
-    let mut task = Task { magic: MAGIC, pidfile: None, program: Vec::new() };
+fn read(words: &[String]) -> Result<RespawnOptions> {
+    let mut task = RespawnOptions { magic: MAGIC, pidfile: None, program: Vec::new() };
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let mut value = || words.next().with_context(|| format!("{word} needs a value"));
@@ -89,61 +89,61 @@ fn read(words: &[String]) -> Result<Task> {
     if task.program.is_empty() { Err(anyhow!("no program was given")) } else { Ok(task) }
 }
 
-fn run(task: &Task) -> Result<()> {
-    let mut signals = Signals::open(&[Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::Child])
+fn run(task: &RespawnOptions) -> Result<()> {
+    let mut signals = SignalPipe::open(&[Signal::Terminate, Signal::Interrupt, Signal::HangUp, Signal::Child])
         .context("cannot set up signal handling")?;
     let _pidfile = task.pidfile.as_deref().map(Pidfile::write).transpose()?;
     loop {
         let begun = Instant::now();
         let mut child = spawn(task)?;
         match wait(&mut child, &mut signals)? {
-            Ended::Told => return Ok(()),
-            Ended::Itself(status) if status.code() == Some(task.magic.into()) => return Ok(()),
-            Ended::Itself(status) => {
+            ProgramExit::Terminated => return Ok(()),
+            ProgramExit::Itself(status) if status.code() == Some(task.magic.into()) => return Ok(()),
+            ProgramExit::Itself(status) => {
                 let name = task.program.first().map(String::as_str).unwrap_or_default();
                 log_line::error("cl_respawn", &format!("{name} exited ({status}); restarting it"));
             }
         }
-        if begun.elapsed() < PAUSE && told_within(&mut signals, PAUSE)? {
+        if begun.elapsed() < PAUSE && is_terminated_within(&mut signals, PAUSE)? {
             return Ok(());
         }
     }
 }
 
 /// Spawns the program in its own process group, so that signals also reach its children.
-fn spawn(task: &Task) -> Result<Child> {
+fn spawn(task: &RespawnOptions) -> Result<Child> {
     let Some((program, arguments)) = task.program.split_first() else { bail!("no program was given") };
     Command::new(program).args(arguments).process_group(0).spawn().with_context(|| format!("cannot run {program}"))
 }
 
-enum Ended {
+enum ProgramExit {
     Itself(ExitStatus),
     /// A signal asked `cl_respawn` to exit, and the program was stopped.
-    Told,
+    Terminated,
 }
 
-fn wait(child: &mut Child, signals: &mut Signals) -> Result<Ended> {
+fn wait(child: &mut Child, signals: &mut SignalPipe) -> Result<ProgramExit> {
     loop {
         if let Some(status) = child.try_wait()? {
-            return Ok(Ended::Itself(status));
+            return Ok(ProgramExit::Itself(status));
         }
-        if told(signals, None)? {
+        if wait_for_signal(signals, None)? {
             end(child, signals);
-            return Ok(Ended::Told);
+            return Ok(ProgramExit::Terminated);
         }
     }
 }
 
 /// Sends SIGTERM, and SIGKILL after a timeout.
-fn end(child: &mut Child, signals: &mut Signals) {
+fn end(child: &mut Child, signals: &mut SignalPipe) {
     let _ = kill_group(child.id(), Signal::Terminate);
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + STOP_TIMEOUT;
     while let Ok(None) = child.try_wait() {
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             break;
         }
-        let _ = told(signals, Some(left));
+        let _ = wait_for_signal(signals, Some(left));
     }
     // Also kill any processes that the program left in its group.
     let _ = kill_group(child.id(), Signal::Kill);
@@ -151,7 +151,7 @@ fn end(child: &mut Child, signals: &mut Signals) {
 }
 
 /// Waits up to `limit` for a signal. Returns true for a termination signal, and false for SIGCHLD or a timeout.
-fn told(signals: &mut Signals, limit: Option<Duration>) -> Result<bool> {
+fn wait_for_signal(signals: &mut SignalPipe, limit: Option<Duration>) -> Result<bool> {
     poll(&mut [PollFd::from_borrowed_fd(signals.as_fd(), PollFlags::IN)], limit)?;
     let mut told = false;
     while let Some(signal) = signals.next() {
@@ -161,14 +161,14 @@ fn told(signals: &mut Signals, limit: Option<Duration>) -> Result<bool> {
 }
 
 /// Returns true if a termination signal arrives within `limit`.
-fn told_within(signals: &mut Signals, limit: Duration) -> Result<bool> {
+fn is_terminated_within(signals: &mut SignalPipe, limit: Duration) -> Result<bool> {
     let until = Instant::now() + limit;
     loop {
         let left = until.saturating_duration_since(Instant::now());
         if left.is_zero() {
             return Ok(false);
         }
-        if told(signals, Some(left))? {
+        if wait_for_signal(signals, Some(left))? {
             return Ok(true);
         }
     }
@@ -200,7 +200,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn task(line: &str) -> Result<Task> {
+    fn task(line: &str) -> Result<RespawnOptions> {
         read(&line.split_whitespace().map(str::to_owned).collect::<Vec<_>>())
     }
 

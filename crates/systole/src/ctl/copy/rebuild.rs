@@ -1,13 +1,13 @@
 //! `systole replica rebuild`. The script only disconnects the replica and marks its data. Once the primary has the
 //! write grant, the daemon replaces the data through a normal `rejoin`, so a half-copied replica is never promoted.
 
-use super::{Replica, ReplicaError};
-use crate::ctl::client::{Client, Look};
+use super::{ConfiguredReplica, ReplicaError};
+use crate::ctl::client::{ControlClient, StatusQuery};
 use crate::paths::Paths;
 use crate::text::clean;
 use std::time::{Duration, Instant};
 use systole_core::replication::DetailKind;
-use systole_core::status::CopyStatus;
+use systole_core::status::ReplicationStatus;
 
 const POLL: Duration = Duration::from_millis(100);
 /// The command stops waiting after this time without a step or a connection.
@@ -15,7 +15,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Each attempt can take hours, so the command reports the error rather than wait for more of them.
 const ATTEMPTS: u32 = 3;
 
-pub(super) fn run(replica: &Replica, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {
+pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> Result<(), ReplicaError> {
     let before = standby_status(replica, paths)?;
     replica.run("rebuild", &[("HA_SECRET", secret)])?;
     println!(
@@ -59,8 +59,8 @@ pub(super) fn run(replica: &Replica, secret: &str, paths: &Paths) -> Result<(), 
 }
 
 /// The status of the replica, if this node is the standby of a running primary.
-fn standby_status(replica: &Replica, paths: &Paths) -> Result<CopyStatus, ReplicaError> {
-    let status = Client::of(paths).ask(Look)?.status;
+fn standby_status(replica: &ConfiguredReplica, paths: &Paths) -> Result<ReplicationStatus, ReplicaError> {
+    let status = ControlClient::of(paths).request(StatusQuery)?.status;
     let group = status.groups.iter().find(|group| group.group == replica.group.id).ok_or(ReplicaError::NotLoaded)?;
     if group.here.is_held() {
         return Err(ReplicaError::IsPrimary);
@@ -71,5 +71,5 @@ fn standby_status(replica: &Replica, paths: &Paths) -> Result<CopyStatus, Replic
     if status.maintenance.as_ref().is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key)) {
         return Err(ReplicaError::Maintenance);
     }
-    group.copy.clone().ok_or(ReplicaError::NotLoaded)
+    group.replica.clone().ok_or(ReplicaError::NotLoaded)
 }

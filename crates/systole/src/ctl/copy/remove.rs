@@ -3,23 +3,23 @@
 //! The record of the write grant is kept: the witness remembers its term numbers, so a later setup must not restart
 //! them at 1.
 
-use super::{Replica, ReplicaError};
-use crate::ctl::client::{Client, ClientError};
+use super::{ConfiguredReplica, ReplicaError};
+use crate::ctl::client::{ClientError, ControlClient};
 use crate::paths::Paths;
 use crate::state::rights;
 use crate::text::clean;
-use systole_core::right::Right;
-use systole_core::vote::Seat;
-use systole_core::{NodeName, Settings};
+use systole_core::right::WriteGrant;
+use systole_core::vote::NodeIndex;
+use systole_core::{ClusterSettings, NodeName};
 
 pub(super) fn run(
-    replica: &Replica,
-    settings: &Settings,
+    replica: &ConfiguredReplica,
+    settings: &ClusterSettings,
     named: Option<&str>,
     secret: &str,
     paths: &Paths,
 ) -> Result<(), ReplicaError> {
-    match Client::of(paths).reach() {
+    match ControlClient::of(paths).reach() {
         Ok(()) => return Err(ReplicaError::DaemonRuns),
         Err(ClientError::NoDaemon { .. }) => {}
         Err(error) => return Err(error.into()),
@@ -44,9 +44,9 @@ pub(super) fn run(
     Ok(())
 }
 
-fn grant_holder<'a>(replica: &Replica, settings: &'a Settings, paths: &Paths) -> Option<&'a NodeName> {
-    let copy = settings.groups.iter().find(|group| group.id == replica.group.id)?.copy?;
+fn grant_holder<'a>(replica: &ConfiguredReplica, settings: &'a ClusterSettings, paths: &Paths) -> Option<&'a NodeName> {
+    let copy = settings.groups.iter().find(|group| group.id == replica.group.id)?.replica?;
     let records = rights::records(&std::fs::read(paths.state_dir.join(rights::RIGHTS)).ok()?)?;
-    let right = records.get(&copy.id)?.line.right;
-    settings.nodes.iter().find(|node| right == Right::Of(Seat::of(node, &settings.nodes)))
+    let right = records.get(&copy.id)?.term.grant;
+    settings.nodes.iter().find(|node| right == WriteGrant::Of(NodeIndex::of(node, &settings.nodes)))
 }

@@ -3,21 +3,21 @@
 
 use super::*;
 use serde_json::Value as Json;
-use systole_wire::Method;
+use systole_wire::DigestMethod;
 
 fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../wire/tests/vectors")
 }
 
-fn decode(files: &[PathBuf], form: FormChoice, keys: Option<&Keys>) -> (u8, Vec<Json>) {
+fn decode(files: &[PathBuf], form: FormChoice, keys: Option<&KeyRing>) -> (u8, Vec<Json>) {
     let mut out = Vec::new();
     let status = run(files, form, keys, &mut out);
     let lines = std::str::from_utf8(&out).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     (status, lines)
 }
 
-fn sha1() -> Keys {
-    Keys::new(1, [(1, Method::Sha1, b"TheSha1Secret".to_vec())]).unwrap()
+fn sha1() -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sha1, b"TheSha1Secret".to_vec())]).unwrap()
 }
 
 #[test]
@@ -25,11 +25,11 @@ fn every_capture_gets_the_verdict_and_the_fields_of_the_index() {
     let index: Json = serde_json::from_slice(&std::fs::read(vectors().join("index.json")).unwrap()).unwrap();
     for entry in index["frames"].as_array().unwrap() {
         let method = match entry["auth_method"].as_str().unwrap() {
-            "crc" => Method::Crc,
-            "md5" => Method::Md5,
-            _ => Method::Sha1,
+            "crc" => DigestMethod::Crc,
+            "md5" => DigestMethod::Md5,
+            _ => DigestMethod::Sha1,
         };
-        let keys = Keys::new(1, [(1, method, entry["key"].as_str().unwrap().as_bytes().to_vec())]).unwrap();
+        let keys = KeyRing::new(1, [(1, method, entry["key"].as_str().unwrap().as_bytes().to_vec())]).unwrap();
         let file = vectors().join(entry["file"].as_str().unwrap());
         let (status, lines) = decode(std::slice::from_ref(&file), FormChoice::Auto, Some(&keys));
         assert_eq!(lines.len(), 1, "{entry}");

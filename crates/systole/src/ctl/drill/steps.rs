@@ -1,16 +1,16 @@
 //! Runs the steps of a drill. Before each move, the original node is recorded so that an interrupted drill can be
 //! undone.
 
-use crate::ctl::client::{Client, ClientError, Probes, TestNotices};
-use crate::hands::drill::{Book, WayBack};
+use crate::ctl::client::{ClientError, ControlClient, Probes, TestNotifications};
+use crate::hands::drill::{DrillJournal, DrillUndo};
 use crate::paths::Paths;
 use crate::protocol::{ProbeOutcome, ProbedAddress};
 use crate::text::{clean, quoted};
 use anyhow::{Context, Result, anyhow, bail};
 use std::fmt;
 use std::time::{Duration, Instant};
-use systole_core::{Ask, NodeName};
-use systole_sys::signals::{Signal, Signals};
+use systole_core::{ClusterRequest, NodeName};
+use systole_sys::signals::{Signal, SignalPipe};
 
 /// A database may take minutes to start.
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);
@@ -23,31 +23,31 @@ const PROBE_POLL: Duration = Duration::from_millis(200);
 
 /// The move of one group to its standby and back.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Step {
+pub struct DrillStep {
     pub group: String,
     pub name: String,
     pub from: NodeName,
     pub to: NodeName,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for DrillStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Step { name, from, to, .. } = self;
+        let DrillStep { name, from, to, .. } = self;
         write!(f, "move {name} from {from} to {to} and back")
     }
 }
 
 /// A running drill.
-pub struct Drill<'a> {
+pub struct DrillRun<'a> {
     paths: &'a Paths,
     /// While signals are caught, an interruption takes effect only after the group has moved back.
-    signals: Option<Signals>,
+    signals: Option<SignalPipe>,
 }
 
-impl Drill<'_> {
+impl DrillRun<'_> {
     /// Creates a drill for the daemon in these directories.
-    pub fn new(paths: &Paths) -> Drill<'_> {
-        Drill { paths, signals: None }
+    pub fn new(paths: &Paths) -> DrillRun<'_> {
+        DrillRun { paths, signals: None }
     }
 
     /// Catches signals, so that the drill can only be interrupted between steps.
@@ -55,13 +55,13 @@ impl Drill<'_> {
     /// # Errors
     /// Fails if the signal descriptor cannot be created.
     pub fn begin(&mut self) -> std::io::Result<()> {
-        self.signals = Some(Signals::open(&[Signal::Interrupt, Signal::Terminate, Signal::HangUp])?);
+        self.signals = Some(SignalPipe::open(&[Signal::Interrupt, Signal::Terminate, Signal::HangUp])?);
         Ok(())
     }
 
     /// Sends a test notification. Returns the number of recipients if all of them accepted it.
-    pub fn notices(&self) -> Option<usize> {
-        let told = match Client::of(self.paths).ask(TestNotices) {
+    pub fn test_notifications(&self) -> Option<usize> {
+        let told = match ControlClient::of(self.paths).request(TestNotifications) {
             Ok(told) => told,
             Err(error) => {
                 println!("cannot test the notifications: {error}");
@@ -86,11 +86,11 @@ impl Drill<'_> {
     ///
     /// # Errors
     /// Fails if a move or the service probe fails, or the drill is interrupted.
-    pub fn there_and_back(&mut self, book: &mut Book, step: &Step) -> Result<()> {
+    pub fn there_and_back(&mut self, book: &mut DrillJournal, step: &DrillStep) -> Result<()> {
         if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
             bail!("interrupted; all groups are on their original nodes");
         }
-        let back = WayBack { group: step.group.clone(), node: step.from.clone() };
+        let back = DrillUndo { group: step.group.clone(), node: step.from.clone() };
         book.write(&back).context("the group was not moved, because the drill's state file cannot be written")?;
         let begun = Instant::now();
         let went = self.ask(&step.group, &step.to, MOVES_WITHIN);
@@ -104,7 +104,7 @@ impl Drill<'_> {
     }
 
     /// Waits for the previously active node to probe the service. Returns the reason if the probe fails.
-    fn unreachable(&mut self, step: &Step) -> Option<String> {
+    fn unreachable(&mut self, step: &DrillStep) -> Option<String> {
         let (mut deadline, mut refusal) = (Instant::now() + PROBED_WITHIN, None);
         let outcome = |address: ProbedAddress| match address.active {
             Some(node) if node == step.to => address.outcome,
@@ -115,7 +115,7 @@ impl Drill<'_> {
                 return Some("the drill was interrupted before the service probe had a result".to_owned());
             }
             // A daemon of an earlier version refuses the request.
-            let all = Client::of(self.paths).ask(Probes).unwrap_or_default();
+            let all = ControlClient::of(self.paths).request(Probes).unwrap_or_default();
             match all.into_iter().filter(|address| address.group == step.group).map(outcome).max() {
                 None => {
                     println!("{} is not probed from {}; test it from a client", step.name, step.from);
@@ -146,7 +146,7 @@ impl Drill<'_> {
     /// # Errors
     /// Fails if the group cannot move back. The record is then cleared, so that a much later daemon restart does not
     /// move the group.
-    pub fn go_back(&mut self, book: &mut Book, back: &WayBack, name: &str) -> Result<()> {
+    pub fn go_back(&mut self, book: &mut DrillJournal, back: &DrillUndo, name: &str) -> Result<()> {
         let begun = Instant::now();
         loop {
             let why = match self.ask(&back.group, &back.node, MOVES_WITHIN) {
@@ -167,8 +167,8 @@ impl Drill<'_> {
     }
 
     fn ask(&self, group: &str, node: &NodeName, within: Duration) -> Result<()> {
-        let ask = Ask::Move { group: group.to_owned(), node: node.clone() };
-        match Client::of(self.paths).within(within).ask(ask) {
+        let ask = ClusterRequest::Move { group: group.to_owned(), node: node.clone() };
+        match ControlClient::of(self.paths).within(within).request(ask) {
             Ok(_) => Ok(()),
             Err(ClientError::Refused(why)) => Err(anyhow!(why)),
             Err(ClientError::NoDaemon { .. }) => bail!("systoled is not running on this node"),

@@ -1,15 +1,15 @@
 //! Merges the events of several nodes in causal order: an event follows all events that its node knew of at the time.
 //! Other events are ordered by timestamp, corrected for the current clock difference.
 
-use crate::protocol::{Entry, StoryOf};
+use crate::protocol::{HistoryEntry, NodeHistory};
 use std::collections::BTreeMap;
 use systole_core::NodeName;
 
 /// One event in the merged history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line<'a> {
+pub struct MergedEvent<'a> {
     pub node: &'a NodeName,
-    pub entry: &'a Entry,
+    pub entry: &'a HistoryEntry,
     /// The time of the event by this node's clock.
     pub ours_ms: u64,
     /// True if the position follows from causal order rather than from timestamps.
@@ -17,18 +17,18 @@ pub struct Line<'a> {
 }
 
 /// The events of one node that have not been merged yet.
-struct Rest<'a> {
+struct PendingEvents<'a> {
     node: &'a NodeName,
-    entries: &'a [Entry],
+    entries: &'a [HistoryEntry],
     ahead_ms: i64,
 }
 
 /// Merges the histories of all nodes.
-pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
-    let mut rests: Vec<Rest<'_>> = Vec::new();
+pub fn merge(stories: &BTreeMap<NodeName, NodeHistory>) -> Vec<MergedEvent<'_>> {
+    let mut rests: Vec<PendingEvents<'_>> = Vec::new();
     for (node, story) in stories {
-        if let StoryOf::Told { ahead_ms, entries } = story {
-            rests.push(Rest { node, entries, ahead_ms: *ahead_ms });
+        if let NodeHistory::Received { ahead_ms, entries } = story {
+            rests.push(PendingEvents { node, entries, ahead_ms: *ahead_ms });
         }
     }
     let mut lines = Vec::new();
@@ -47,14 +47,14 @@ pub fn of(stories: &BTreeMap<NodeName, StoryOf>) -> Vec<Line<'_>> {
         let Some((entry, after)) = rest.entries.split_first() else { return lines };
         rest.entries = after;
         let ours_ms = entry.at_ms.saturating_sub_signed(rest.ahead_ms);
-        lines.push(Line { node: rest.node, entry, ours_ms, sure: free.len() == 1 });
+        lines.push(MergedEvent { node: rest.node, entry, ours_ms, sure: free.len() == 1 });
     }
 }
 
 /// Returns true if all events that causally precede this node's next event have been merged.
-fn is_free(rests: &[Rest<'_>], at: usize) -> bool {
+fn is_free(rests: &[PendingEvents<'_>], at: usize) -> bool {
     let Some(head) = rests.get(at).and_then(|rest| rest.entries.first()) else { return false };
-    let heard_of = |rest: &Rest<'_>| {
+    let heard_of = |rest: &PendingEvents<'_>| {
         let known = head.heard.get(rest.node).copied().unwrap_or_default();
         rest.entries.first().is_none_or(|first| first.number > known)
     };

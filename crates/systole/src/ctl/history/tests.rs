@@ -1,19 +1,19 @@
 //! Tests the merging of histories from nodes whose clocks differ.
 #![allow(clippy::unwrap_used, clippy::panic)]
 use super::*;
-use crate::protocol::Entry;
+use crate::protocol::HistoryEntry;
 
 fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()
 }
 
 /// Creates an entry that was written when the peer's latest known entry was number `heard`.
-fn entry(number: u64, at_ms: u64, text: &str, (peer, heard): (&str, u64)) -> Entry {
-    Entry { number, at_ms, text: text.into(), heard: BTreeMap::from([(node(peer), heard)]) }
+fn entry(number: u64, at_ms: u64, text: &str, (peer, heard): (&str, u64)) -> HistoryEntry {
+    HistoryEntry { number, at_ms, text: text.into(), heard: BTreeMap::from([(node(peer), heard)]) }
 }
 
 /// Beta's clock is ten minutes ahead. Alpha loses power after its second entry and returns later.
-fn stories() -> Stories {
+fn stories() -> NodeHistories {
     let minute = 60_000;
     let alpha = vec![
         entry(1, minute, "alpha is ready", ("beta", 0)),
@@ -27,14 +27,14 @@ fn stories() -> Stories {
         entry(13, 13 * minute, "shop runs on beta", ("alpha", 2)),
         entry(14, 16 * minute + 1, "alpha is back", ("alpha", 2)),
     ];
-    let told = |ahead_ms, entries| StoryOf::Told { ahead_ms, entries };
+    let told = |ahead_ms, entries| NodeHistory::Received { ahead_ms, entries };
     BTreeMap::from([(node("alpha"), told(0, alpha)), (node("beta"), told(10 * 60_000, beta))])
 }
 
 #[test]
-fn what_was_heard_of_comes_first_and_clocks_decide_only_what_nobody_heard() {
+fn causal_order_takes_precedence_over_timestamps() {
     let stories = stories();
-    let lines = order::of(&stories);
+    let lines = order::merge(&stories);
     let said: Vec<(&str, bool)> = lines.iter().map(|line| (line.entry.text.as_str(), line.sure)).collect();
     assert_eq!(
         said,
@@ -54,14 +54,14 @@ fn what_was_heard_of_comes_first_and_clocks_decide_only_what_nobody_heard() {
 }
 
 #[test]
-fn a_node_that_was_set_up_anew_and_one_that_is_silent_hide_nothing() {
+fn reinstalled_or_unreachable_node_hides_no_events() {
     let mut stories = stories();
     // The reinstalled node restarts its numbering below the number that beta remembers.
-    let again = StoryOf::Told { ahead_ms: 0, entries: vec![entry(1, 0, "alpha is new", ("beta", 99))] };
+    let again = NodeHistory::Received { ahead_ms: 0, entries: vec![entry(1, 0, "alpha is new", ("beta", 99))] };
     stories.insert(node("alpha"), again);
-    assert_eq!(order::of(&stories).len(), 5);
-    stories.insert(node("beta"), StoryOf::Unknown { why: "beta does\nnot answer".into() });
-    let lines = order::of(&stories);
+    assert_eq!(order::merge(&stories).len(), 5);
+    stories.insert(node("beta"), NodeHistory::Unknown { why: "beta does\nnot answer".into() });
+    let lines = order::merge(&stories);
     let text = page(&stories, &lines);
     assert_eq!(lines.len(), 1);
     assert!(text.contains("the events of beta are missing: beta does"), "{text}");
@@ -71,11 +71,11 @@ fn a_node_that_was_set_up_anew_and_one_that_is_silent_hide_nothing() {
 }
 
 #[test]
-fn the_usual_page_begins_with_the_cause_also_where_an_older_node_has_a_line_for_each_group() {
+fn default_output_starts_at_the_beginning_of_an_incident() {
     let told =
         |n| entry(n, if n == 0 { 0 } else { 60_000 + n }, if n == 1 { "beta is dead" } else { "x" }, ("beta", 0));
     let stories =
-        BTreeMap::from([(node("alpha"), StoryOf::Told { ahead_ms: 0, entries: (0..52).map(told).collect() })]);
+        BTreeMap::from([(node("alpha"), NodeHistory::Received { ahead_ms: 0, entries: (0..52).map(told).collect() })]);
     assert_eq!(newest(&stories, None)[0].entry.text, "beta is dead");
     assert_eq!(newest(&stories, Some(5)).len(), 5);
 }

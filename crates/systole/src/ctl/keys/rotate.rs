@@ -8,9 +8,9 @@
 use super::{FILE, KeysArgs};
 use crate::ctl::ask::report;
 use crate::ctl::check::replace;
-use crate::ctl::client::{Client, ClientError, Look, ReadKeys};
+use crate::ctl::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::ctl::output;
-use crate::ctl::status::keys::Step;
+use crate::ctl::status::keys::RotationStep;
 use crate::exit;
 use crate::files::keys::source;
 use crate::paths::Paths;
@@ -19,19 +19,19 @@ use std::io::{BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
-use systole_config::{Key, Rotation, Witness};
+use systole_config::{AuthKey, KeyRotation, WitnessConfig};
 use systole_core::status::{KeyId, NodeStatus};
-use systole_core::{NodeName, NodeState, Status};
+use systole_core::{ClusterStatus, NodeName, NodeState};
 
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this delay, the command prints which node it is waiting for.
-const SILENCE: Duration = Duration::from_secs(5);
+const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
 /// Frames with the old key may be queued this long on a slow serial link. Rejecting them would log a warning.
-const ON_THEIR_WAY: Duration = Duration::from_secs(1);
+const SERIAL_DRAIN_TIME: Duration = Duration::from_secs(1);
 const LINE_MAX: u64 = 4096;
 
-struct Change<'a> {
-    client: Client<'a>,
+struct RotationRun<'a> {
+    client: ControlClient<'a>,
     path: PathBuf,
     end: Instant,
     /// The witness machine, which has a copy of the keys.
@@ -41,11 +41,11 @@ struct Change<'a> {
 /// Runs `systole keys rotate`.
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     let end = Instant::now() + Duration::from_secs(arguments.wait.into());
-    let witness = match crate::files::look(paths).files.map(|files| files.configuration.witness) {
-        Ok(Some(Witness::Machine { name, .. })) => Some(name),
+    let witness = match crate::files::load(paths).files.map(|files| files.configuration.witness) {
+        Ok(Some(WitnessConfig::Machine { name, .. })) => Some(name),
         _ => None,
     };
-    let change = Change { client: Client::of(paths), path: paths.config().join(FILE), end, witness };
+    let change = RotationRun { client: ControlClient::of(paths), path: paths.config().join(FILE), end, witness };
     match change.begin(arguments).and_then(|key| change.finish(&key)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => match error.downcast::<ClientError>() {
@@ -56,33 +56,33 @@ pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Prints progress. Output errors are ignored, so that they cannot interrupt the rotation.
-fn say(text: &str) {
+fn print_progress(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
-impl Change<'_> {
+impl RotationRun<'_> {
     /// Performs step 1, unless it is already done, and returns the new key.
-    fn begin(&self, arguments: &KeysArgs) -> Result<Key> {
-        let handed = arguments.join.then(handed).transpose()?;
-        let status = self.client.ask(Look)?.status;
+    fn begin(&self, arguments: &KeysArgs) -> Result<AuthKey> {
+        let handed = arguments.join.then(read_key_from_stdin).transpose()?;
+        let status = self.client.request(StatusQuery)?.status;
         let file = self.read()?;
         let key = match (handed, file.next()) {
             (Some(key), _) if file.next().or(file.keys().active_key()) == Some(&key) => key,
             (None, Some(next)) => next.clone(),
             (handed, _) => {
-                if let Some(why) = hindrance(&status, handed.is_some()) {
+                if let Some(why) = refusal_reason(&status, handed.is_some()) {
                     bail!(why);
                 }
                 let free = || file.free_number().context("authkeys has no free key number; remove an old key");
-                let key = handed.map_or_else(|| arguments.method.draw(free()?), Ok)?;
+                let key = handed.map_or_else(|| arguments.method.generate(free()?), Ok)?;
                 self.write(&file.accepting(&key)?)?;
                 key
             }
         };
         // An interrupted run may have written the file without notifying the daemon.
-        self.client.ask(ReadKeys)?;
+        self.client.request(ReadKeys)?;
         if !arguments.join {
-            say("On each other node, run `systole keys rotate --join` and paste this line:");
+            print_progress("On each other node, run `systole keys rotate --join` and paste this line:");
             let mut out = std::io::stdout().lock();
             let written = out.write_all(&key.line()).and_then(|()| out.flush());
             written
@@ -92,54 +92,56 @@ impl Change<'_> {
     }
 
     /// Performs the remaining steps and waits for all nodes to finish.
-    fn finish(&self, key: &Key) -> Result<()> {
+    fn finish(&self, key: &AuthKey) -> Result<()> {
         loop {
-            let status = self.client.ask(Look)?.status;
+            let status = self.client.request(StatusQuery)?.status;
             let here = status.nodes.iter().find(|node| node.me).and_then(|node| node.keys);
             let new = here.map(|keys| keys.next.unwrap_or(keys.signs)).filter(|new| new.index == key.index);
             let changed = || anyhow!("authkeys was changed during the rotation; to resume, run: systole keys rotate");
-            let (new, step) = new.and_then(|new| Some((new, Step::of(here?, new)?))).ok_or_else(changed)?;
-            say(&format!("{}: {}", status.node, step.words(key.index)));
+            let (new, step) = new.and_then(|new| Some((new, RotationStep::of(here?, new)?))).ok_or_else(changed)?;
+            print_progress(&format!("{}: {}", status.node, step.describe(key.index)));
             self.await_others(new, step)?;
             let file = self.read()?;
             match step {
-                Step::Refuses => break,
+                RotationStep::Refuses => break,
                 _ if file.next() != Some(key) => return Err(changed()),
-                Step::Accepts => self.write(&file.signing(key))?,
-                Step::Signs => {
+                RotationStep::Accepts => self.write(&file.signing(key))?,
+                RotationStep::Signs => {
                     if status.media.iter().any(|medium| medium.link.0.starts_with('/')) {
-                        std::thread::sleep(ON_THEIR_WAY);
+                        std::thread::sleep(SERIAL_DRAIN_TIME);
                     }
-                    self.write(&file.alone(key))?;
+                    self.write(&file.without_old_keys(key))?;
                 }
             }
-            self.client.ask(ReadKeys)?;
+            self.client.request(ReadKeys)?;
         }
-        say(&format!("Every node now uses only key {} ({}).", key.index, key.method));
+        print_progress(&format!("Every node now uses only key {} ({}).", key.index, key.method));
         if let Some(witness) = &self.witness {
-            say(&format!("The witness {witness} still has the old key, and cannot vote until you copy {FILE} to it."));
+            print_progress(&format!(
+                "The witness {witness} still has the old key, and cannot vote until you copy {FILE} to it."
+            ));
         }
         Ok(())
     }
 
-    fn await_others(&self, new: KeyId, step: Step) -> Result<()> {
-        let mut tell_at = Some(Instant::now() + SILENCE);
+    fn await_others(&self, new: KeyId, step: RotationStep) -> Result<()> {
+        let mut tell_at = Some(Instant::now() + EXPLAIN_AFTER);
         loop {
-            let status = self.client.ask(Look)?.status;
+            let status = self.client.request(StatusQuery)?.status;
             let Some(why) = status.nodes.iter().find_map(|node| behind(node, new, step)) else { return Ok(()) };
             if Instant::now() >= self.end {
                 bail!("{why}. The cluster keeps working; to resume, run: systole keys rotate");
             }
             if tell_at.take_if(|at| Instant::now() >= *at).is_some() {
-                say(&format!("waiting: {why}"));
+                print_progress(&format!("waiting: {why}"));
             }
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn read(&self) -> Result<Rotation> {
+    fn read(&self) -> Result<KeyRotation> {
         let file = source(&self.path)?;
-        Rotation::of(&file, rustix::process::geteuid().as_raw())
+        KeyRotation::of(&file, rustix::process::geteuid().as_raw())
             .map_err(|why| anyhow!("{}: {why}", self.path.display()))
     }
 
@@ -150,22 +152,22 @@ impl Change<'_> {
 }
 
 /// Reads the key from the first line of standard input.
-fn handed() -> Result<Key> {
+fn read_key_from_stdin() -> Result<AuthKey> {
     let input = std::io::stdin().lock();
     if input.is_terminal() {
-        say("Paste the line that the first node has printed:");
+        print_progress("Paste the line that the first node has printed:");
     }
     let mut line = Vec::new();
     input
         .take(LINE_MAX)
         .read_until(b'\n', &mut line)
         .map_err(|error| anyhow!("cannot read the key from standard input: {error}"))?;
-    Rotation::handed(&line).map_err(|why| anyhow!("invalid key line: {why}. Nothing was changed"))
+    KeyRotation::parse_key_line(&line).map_err(|why| anyhow!("invalid key line: {why}. Nothing was changed"))
 }
 
 /// Returns the reason why a rotation cannot start. A joining node may discard its own pending key, as long as no node
 /// signs with it.
-fn hindrance(status: &Status, joins: bool) -> Option<String> {
+fn refusal_reason(status: &ClusterStatus, joins: bool) -> Option<String> {
     let pending = status.nodes.iter().find(|node| node.me).and_then(|node| node.keys?.next);
     let of = |node: &NodeStatus| {
         let name = &node.name;
@@ -193,8 +195,8 @@ fn is_there(node: &NodeStatus) -> bool {
 }
 
 /// Returns the reason why a node has not reached `step`, or `None` if it has.
-fn behind(node: &NodeStatus, new: KeyId, step: Step) -> Option<String> {
-    let (name, reached) = (&node.name, node.keys.and_then(|keys| Step::of(keys, new)));
+fn behind(node: &NodeStatus, new: KeyId, step: RotationStep) -> Option<String> {
+    let (name, reached) = (&node.name, node.keys.and_then(|keys| RotationStep::of(keys, new)));
     Some(match reached {
         _ if !is_there(node) => format!("{name} and this node cannot reach each other"),
         Some(reached) if reached >= step => return None,

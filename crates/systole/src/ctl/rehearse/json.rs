@@ -1,9 +1,12 @@
 //! The JSON output of `systole rehearse`.
 
-use super::{Rehearsal, Whole};
+use super::{FullResults, Rehearsal};
 use serde_json::{Value, json};
-use systole_sim::Plan;
-use systole_sim::rehearse::{Course, Kind, Level, Pair, Proposal, Row, Stage, Stands, Summary, sentence};
+use systole_sim::ClusterPlan;
+use systole_sim::rehearse::{
+    FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, LevelProposal, PairSummary, RehearsalCluster,
+    RehearsedLevel, describe_outcome,
+};
 
 /// Renders the rehearsal as one line of JSON.
 pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
@@ -23,7 +26,7 @@ pub(super) fn text(rehearsal: &Rehearsal, all_pairs: bool) -> String {
 }
 
 /// Renders the protection level.
-pub(super) fn level(level: &Level, proposal: Option<&Proposal>) -> Value {
+pub(super) fn level(level: &RehearsedLevel, proposal: Option<&LevelProposal>) -> Value {
     json!({
         "number": level.number,
         "means": level.means,
@@ -35,7 +38,7 @@ pub(super) fn level(level: &Level, proposal: Option<&Proposal>) -> Value {
 }
 
 /// Renders the result of one fault for every configured group.
-pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
+pub(super) fn fault(stage: &RehearsalCluster, row: &IncidentResult) -> Value {
     let plan = stage.plan();
     let group = |group: usize| {
         let (median, worst) = row.outage_ms(group);
@@ -48,13 +51,13 @@ pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
         Some(value)
     };
     let kind = match row.incident.kind {
-        Kind::Path => "path",
-        Kind::Unwatched => "path without a daemon",
-        Kind::Other => "other",
-        Kind::Planned => "planned",
-        Kind::Split => "split",
+        IncidentKind::Path => "path",
+        IncidentKind::LinkWithoutDaemon => "path without a daemon",
+        IncidentKind::Other => "other",
+        IncidentKind::Planned => "planned",
+        IncidentKind::Split => "split",
     };
-    let verdict = match (row.two_masters(), row.dark()) {
+    let verdict = match (row.has_split_brain(), row.is_down()) {
         (true, _) => "two masters", // An enumerated value of released versions.
         (false, true) => "not served",
         (false, false) => "fine",
@@ -65,14 +68,14 @@ pub(super) fn fault(stage: &Stage, row: &Row) -> Value {
         value.as_object_mut()?.insert("group".to_owned(), json!(key));
         Some(value)
     };
-    let groups: Vec<Value> = stage.cast().filter_map(named).collect();
+    let groups: Vec<Value> = stage.representatives().filter_map(named).collect();
     json!({"fault": row.incident.name, "what": row.incident.what, "kind": kind, "verdict": verdict, "groups": groups})
 }
 
-fn of_course(plan: &Plan, course: &Course) -> Value {
+fn of_course(plan: &ClusterPlan, course: &GroupOutcome) -> Value {
     json!({
-        "story": sentence(plan, course),
-        "served_while_it_lasts": matches!(course.lasting, Stands::On(_)),
+        "story": describe_outcome(plan, course),
+        "served_while_it_lasts": matches!(course.lasting, GroupLocation::On(_)),
         "a_machine_was_idle": course.idle_machine,
         "outage_ms": course.outage_ms,
         "two_holders_ms": course.doubled_ms,
@@ -82,11 +85,11 @@ fn of_course(plan: &Plan, course: &Course) -> Value {
     })
 }
 
-fn pairs(rehearsal: &Rehearsal, whole: &Whole, all: bool) -> Value {
+fn pairs(rehearsal: &Rehearsal, whole: &FullResults, all: bool) -> Value {
     let plan = rehearsal.stage.plan();
-    let summary = Summary::of(&whole.pairs);
+    let summary = PairSummary::of(&whole.pairs);
     let name = |place: usize| rehearsal.rows.get(place).map(|row| row.incident.name.as_str());
-    let pair = |pair: &Pair| {
+    let pair = |pair: &FaultPair| {
         let group = plan.groups().get(pair.group).map(|group| group.key.as_str());
         json!({
             "first": name(pair.first),
@@ -97,13 +100,13 @@ fn pairs(rehearsal: &Rehearsal, whole: &Whole, all: bool) -> Value {
             "course": of_course(plan, &pair.course),
         })
     };
-    let shown = whole.pairs.iter().filter(|pair| all || pair.two_masters() && !pair.expected);
+    let shown = whole.pairs.iter().filter(|pair| all || pair.has_split_brain() && !pair.expected);
     let shown: Vec<Value> = shown.take(if all { usize::MAX } else { 10 }).map(pair).collect();
     json!({
         "count": summary.pairs,
-        "two_masters": summary.two_masters,
+        "two_masters": summary.split_brains,
         "two_masters_only_together": summary.only_together,
-        "not_served": summary.dark,
+        "not_served": summary.down,
         "not_served_needlessly": summary.needlessly,
         "shown": shown,
     })

@@ -1,27 +1,27 @@
 //! The protection level for `check` and `status`, in the formats of `rehearse`. The level comes from the rule in
 //! systole-core; nothing is simulated here.
 
-use super::{anywhere, json, table};
+use super::{json, table, without_host_facts};
 use crate::machine::{running, surroundings};
 use crate::paths::Paths;
-use crate::protocol::level::{Faults, ProtectionLevel};
+use crate::protocol::level::{LevelFaults, ProtectionLevel};
 use crate::text::clean;
 use anyhow::{Context, bail};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use systole_config::{Configuration, Surroundings, level as text};
-use systole_core::level::{Evidence, Safeguards, level};
+use systole_config::{Configuration, HostFacts, level as text};
+use systole_core::level::{SafeguardEvidence, Safeguards, level};
 use systole_core::{LinkName, NodeName};
-use systole_sim::rehearse::{Level, Proposal};
+use systole_sim::rehearse::{LevelProposal, RehearsedLevel};
 
 const NO_LINK: &str = "no link between the nodes can carry heartbeats";
 
 /// Describes the protection level, its reason and how to raise it, followed by an empty line. The `idle` links do not
 /// work on this node and are not counted.
-pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> String {
+pub fn render_text(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> String {
     let safeguards = configuration.safeguards();
     let found = of(&safeguards, idle);
-    let with_all_links = level(&safeguards, &Evidence::default()).map(|level| level.number());
+    let with_all_links = level(&safeguards, &SafeguardEvidence::default()).map(|level| level.number());
     let once_fixed = with_all_links.filter(|&number| found.as_ref().is_none_or(|(level, _)| level.number < number));
     let mut text = match found {
         Some((level, raise)) => {
@@ -50,21 +50,24 @@ pub fn for_people(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> S
 }
 
 /// Returns the protection level as JSON, or `None` if no link works.
-pub fn for_programs(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> Option<Value> {
+pub fn render_json(configuration: &Configuration, idle: &BTreeSet<LinkName>) -> Option<Value> {
     of(&configuration.safeguards(), idle).map(|(level, raise)| json::level(&level, raise.as_ref()))
 }
 
-fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(Level, Option<Proposal>)> {
-    let found = level(safeguards, &Evidence { failed_links: idle.iter().cloned().collect(), ..Evidence::default() })?;
+fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(RehearsedLevel, Option<LevelProposal>)> {
+    let found = level(
+        safeguards,
+        &SafeguardEvidence { failed_links: idle.iter().cloned().collect(), ..SafeguardEvidence::default() },
+    )?;
     let number = found.number();
-    let level = Level {
+    let level = RehearsedLevel {
         number,
         lacks_witness: safeguards.nodes == 2 && !safeguards.quorum && number < 3,
         means: text::means(number),
         fault: text::fault(&found.limit, &safeguards.timing),
         because: text::because(&found.limit),
     };
-    let proposal = found.raise.map(|raise| Proposal {
+    let proposal = found.raise.map(|raise| LevelProposal {
         line: raise.link.as_ref().map(text::line),
         expire: raise.expire,
         level: raise.level,
@@ -77,12 +80,12 @@ fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(Level, Opti
 ///
 /// # Errors
 /// The configuration is unreadable, differs from the daemon's, or has no working link.
-pub fn of_files(paths: &Paths, node: &NodeName, faults: Faults) -> anyhow::Result<ProtectionLevel> {
+pub fn from_files(paths: &Paths, node: &NodeName, faults: LevelFaults) -> anyhow::Result<ProtectionLevel> {
     let (sources, around) = surroundings::gather(paths);
-    let (sources, around) = anywhere(sources, around);
-    let reading = systole_config::read(&sources, &Surroundings { uname: node.to_string(), ..around });
+    let (sources, around) = without_host_facts(sources, around);
+    let reading = systole_config::read(&sources, &HostFacts { uname: node.to_string(), ..around });
     let configuration = reading.configuration.context("the configuration cannot be read; run `systole check`")?;
-    if running::goes_by_these(paths) == Some(false) {
+    if running::uses_current_configuration(paths) == Some(false) {
         bail!("the configuration has changed since the daemon started");
     }
     ProtectionLevel::of(&configuration.safeguards(), faults).context(NO_LINK)

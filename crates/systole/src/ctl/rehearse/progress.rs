@@ -11,27 +11,27 @@ const UPDATE_EVERY: Duration = Duration::from_millis(200);
 
 /// The destination of progress lines. The default shows nothing.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct ProgressLine {
     terminal: Option<File>,
 }
 
 /// A phase that is shown until this value is dropped.
-pub(super) struct Phase<'a>(&'a Progress);
+pub(super) struct ProgressPhase<'a>(&'a ProgressLine);
 
-impl Progress {
-    pub(super) fn on_stderr() -> Progress {
-        Progress::on(&std::io::stderr())
+impl ProgressLine {
+    pub(super) fn on_stderr() -> ProgressLine {
+        ProgressLine::on(&std::io::stderr())
     }
 
     /// Shows nothing unless `output` is a terminal.
-    pub(super) fn on(output: &impl AsFd) -> Progress {
+    pub(super) fn on(output: &impl AsFd) -> ProgressLine {
         let terminal = Some(output.as_fd()).filter(IsTerminal::is_terminal);
-        Progress { terminal: terminal.and_then(|fd| fd.try_clone_to_owned().ok()).map(File::from) }
+        ProgressLine { terminal: terminal.and_then(|fd| fd.try_clone_to_owned().ok()).map(File::from) }
     }
 
-    pub(super) fn phase(&self, name: &str) -> Phase<'_> {
+    pub(super) fn phase(&self, name: &str) -> ProgressPhase<'_> {
         self.show(&format!("{name} ..."));
-        Phase(self)
+        ProgressPhase(self)
     }
 
     /// Begins a phase, and returns a callback that takes the number of finished steps and the total.
@@ -53,14 +53,14 @@ impl Progress {
     }
 }
 
-impl Phase<'_> {
+impl ProgressPhase<'_> {
     /// A method, so that a closure that calls it owns the whole phase and not just its field.
     fn show(&self, line: &str) {
         self.0.show(line);
     }
 }
 
-impl Drop for Phase<'_> {
+impl Drop for ProgressPhase<'_> {
     fn drop(&mut self) {
         self.show("");
     }

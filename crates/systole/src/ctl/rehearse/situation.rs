@@ -1,6 +1,6 @@
 //! `systole plan`: simulates the given faults and shows a timeline, or compares two configurations.
 
-use super::{Format, Progress, fail, jobs, json, plan, show, stage, table};
+use super::{ProgressLine, RehearsalFormat, fail, jobs, json, plan, show, stage, table};
 use crate::paths::Paths;
 use crate::text::clean;
 use anyhow::{Context, Result, anyhow};
@@ -10,7 +10,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use systole_sim::rehearse::{Course, Level, Row, Stage, Stands, Timeline, sentence, span};
+use systole_sim::rehearse::{
+    GroupLocation, GroupOutcome, IncidentResult, RehearsalCluster, RehearsalTimeline, RehearsedLevel, describe_outcome,
+    span,
+};
 
 /// The arguments of `systole plan`.
 #[derive(Debug, Args)]
@@ -24,7 +27,7 @@ pub struct PlanArgs {
     against: Option<PathBuf>,
     /// Output format
     #[arg(long, value_enum, default_value = "human")]
-    format: Format,
+    format: RehearsalFormat,
 }
 
 /// Runs `systole plan`.
@@ -45,9 +48,9 @@ pub fn run(arguments: &PlanArgs, paths: &Paths) -> ExitCode {
 }
 
 /// Lists the faults and actions for this configuration.
-fn list(stage: &Stage, format: Format) -> String {
+fn list(stage: &RehearsalCluster, format: RehearsalFormat) -> String {
     let all = stage.catalogue();
-    if format == Format::Json {
+    if format == RehearsalFormat::Json {
         let all = all.iter().map(|i| json!({"fault": i.name, "what": i.what}));
         return format!("{}\n", Value::from(all.collect::<Vec<_>>()));
     }
@@ -65,14 +68,14 @@ fn list(stage: &Stage, format: Format) -> String {
     text
 }
 
-fn situation(stage: &Stage, words: &str, format: Format) -> Result<String> {
+fn situation(stage: &RehearsalCluster, words: &str, format: RehearsalFormat) -> Result<String> {
     let (name, acts) = stage
         .read(words)
         .map_err(|why| anyhow!("{}; run `systole plan` to list the faults", clean(&why.to_string(), 400)))?;
     let mut row = stage.situation(name, acts);
-    let Timeline { lines: timeline, courses: shown } = stage.timeline(&row.incident.acts);
+    let RehearsalTimeline { lines: timeline, courses: shown } = stage.timeline(&row.incident.acts);
     row.runs.push(shown.clone());
-    if format == Format::Json {
+    if format == RehearsalFormat::Json {
         let lines = timeline.iter().map(|(at, who, what)| json!({"seconds": at, "who": who, "what": what}));
         let lines: Vec<Value> = lines.collect();
         return Ok(format!("{}\n", json!({"situation": json::fault(stage, &row), "timeline": lines})));
@@ -91,8 +94,8 @@ fn situation(stage: &Stage, words: &str, format: Format) -> Result<String> {
 }
 
 /// The outcome of the run in the timeline, those of the runs that ended differently, and the figures of all runs.
-fn outcome(stage: &Stage, row: &Row, group: usize, shown: &Course) -> String {
-    let describe = |course: &Course| clean(&sentence(stage.plan(), course), 400);
+fn outcome(stage: &RehearsalCluster, row: &IncidentResult, group: usize, shown: &GroupOutcome) -> String {
+    let describe = |course: &GroupOutcome| clean(&describe_outcome(stage.plan(), course), 400);
     let mut text = describe(shown);
     let others: BTreeSet<String> = row.of_group(group).map(describe).filter(|other| *other != text).collect();
     if !others.is_empty() {
@@ -101,7 +104,7 @@ fn outcome(stage: &Stage, row: &Row, group: usize, shown: &Course) -> String {
     for other in &others {
         let _ = write!(text, "\n  with different timing: {other}");
     }
-    let two = if row.of_group(group).any(|course| matches!(course.lasting, Stands::Doubled(_))) {
+    let two = if row.of_group(group).any(|course| matches!(course.lasting, GroupLocation::Doubled(_))) {
         "until fixed".to_owned()
     } else {
         span(row.of_group(group).map(|course| course.doubled_ms).max().unwrap_or(0))
@@ -114,18 +117,24 @@ fn outcome(stage: &Stage, row: &Row, group: usize, shown: &Course) -> String {
 }
 
 /// Compares the current configuration with the one in `directory`.
-fn change(now: &Stage, directory: &std::path::Path, paths: &Paths, format: Format) -> Result<String> {
+fn change(
+    now: &RehearsalCluster,
+    directory: &std::path::Path,
+    paths: &Paths,
+    format: RehearsalFormat,
+) -> Result<String> {
     let theirs = Paths { config_dir: Some(directory.to_owned()), ..paths.clone() };
-    let then = Stage::of_kinds(plan(&theirs)?, "").with_context(|| directory.display().to_string())?;
-    let progress = Progress::on_stderr();
-    let rehearsed = |stage: &Stage, phase| stage.singles(stage.catalogue(), jobs(), progress.counted(phase));
+    let then =
+        RehearsalCluster::with_representatives(plan(&theirs)?, "").with_context(|| directory.display().to_string())?;
+    let progress = ProgressLine::on_stderr();
+    let rehearsed = |stage: &RehearsalCluster, phase| stage.singles(stage.catalogue(), jobs(), progress.counted(phase));
     let rows_now = rehearsed(now, "single faults, current configuration");
     let rows_then = rehearsed(&then, "single faults, new configuration");
-    let levels = (Level::of(now.plan(), &rows_now), Level::of(then.plan(), &rows_then));
+    let levels = (RehearsedLevel::of(now.plan(), &rows_now), RehearsedLevel::of(then.plan(), &rows_then));
     let groups = moves(now, &then);
     let faults = differences((now, &rows_now), (&then, &rows_then));
-    if format == Format::Json {
-        let level = |level: &Level| json::level(level, None);
+    if format == RehearsalFormat::Json {
+        let level = |level: &RehearsedLevel| json::level(level, None);
         let faults: Vec<Value> =
             faults.iter().map(|(fault, was, will)| json!({"fault": fault, "was": was, "will_be": will})).collect();
         let levels = json!({"was": level(&levels.0), "will_be": level(&levels.1)});
@@ -146,18 +155,18 @@ fn change(now: &Stage, directory: &std::path::Path, paths: &Paths, format: Forma
     if faults.is_empty() {
         text.push_str("  none\n");
     }
-    let level = |level: &Level| format!("{} ({}; {})", level.number, level.means, clean(&level.because, 1000));
+    let level = |level: &RehearsedLevel| format!("{} ({}; {})", level.number, level.means, clean(&level.because, 1000));
     let _ = writeln!(text, "\nProtection level\n  was:     {}\n  will be: {}", level(&levels.0), level(&levels.1));
     Ok(text)
 }
 
 /// Describes where each group runs under the current and the new configuration.
-fn moves(now: &Stage, then: &Stage) -> Vec<String> {
-    let owner = |stage: &Stage, key: &str| match stage.owner_of(key)? {
-        Stands::On(node) => Some(stage.plan().name(node).to_string()),
-        Stands::Nowhere | Stands::Doubled(_) => None,
+fn moves(now: &RehearsalCluster, then: &RehearsalCluster) -> Vec<String> {
+    let owner = |stage: &RehearsalCluster, key: &str| match stage.owner_of(key)? {
+        GroupLocation::On(node) => Some(stage.plan().name(node).to_string()),
+        GroupLocation::Nowhere | GroupLocation::Doubled(_) => None,
     };
-    let keys = |stage: &Stage| stage.cast().map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
+    let keys = |stage: &RehearsalCluster| stage.representatives().map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
     let (old, new) = (keys(now), keys(then));
     let added = new.iter().filter(|key| !old.contains(key));
     let line = |key: &String| {
@@ -174,8 +183,11 @@ fn moves(now: &Stage, then: &Stage) -> Vec<String> {
 }
 
 /// Returns the name, the old result and the new result of each fault that differs or applies to only one configuration.
-fn differences(now: (&Stage, &[Row]), then: (&Stage, &[Row])) -> Vec<(String, String, String)> {
-    let told = |(stage, rows): (&Stage, &[Row]), name: &str| {
+fn differences(
+    now: (&RehearsalCluster, &[IncidentResult]),
+    then: (&RehearsalCluster, &[IncidentResult]),
+) -> Vec<(String, String, String)> {
+    let told = |(stage, rows): (&RehearsalCluster, &[IncidentResult]), name: &str| {
         let row = rows.iter().find(|row| row.incident.name == name)?;
         let groups = (0..stage.plan().groups().len()).filter_map(|group| {
             let course = row.worst(group)?;
@@ -183,7 +195,7 @@ fn differences(now: (&Stage, &[Row]), then: (&Stage, &[Row])) -> Vec<(String, St
             let label = stage.plan().groups()[group].label();
             Some(format!(
                 "{label}: {}, outage {}, duplicate address {two}",
-                sentence(stage.plan(), course),
+                describe_outcome(stage.plan(), course),
                 table::outage(row, group)
             ))
         });
@@ -192,13 +204,14 @@ fn differences(now: (&Stage, &[Row]), then: (&Stage, &[Row])) -> Vec<(String, St
     let alike = |name: &str| {
         let rows = [now.1, then.1].map(|rows| rows.iter().find(|row| row.incident.name == name));
         let [Some(one), Some(other)] = rows else { return false };
-        let key = |(stage, row): (&Stage, &Row)| {
-            let story = |group| row.worst(group).map(|course| sentence(stage.plan(), course));
+        let key = |(stage, row): (&RehearsalCluster, &IncidentResult)| {
+            let story = |group| row.worst(group).map(|course| describe_outcome(stage.plan(), course));
             (0..stage.plan().groups().len()).map(story).collect::<Vec<_>>()
         };
         // Random timing varies the figures slightly, so report only differences that users would notice.
         let close = |a: u64, b: u64| a.abs_diff(b) <= 1000 + a.max(b) / 4;
-        let outage = |row: &Row| (0..now.0.plan().groups().len()).map(|g| row.outage_ms(g).1).max().unwrap_or(0);
+        let outage =
+            |row: &IncidentResult| (0..now.0.plan().groups().len()).map(|g| row.outage_ms(g).1).max().unwrap_or(0);
         key((now.0, one)) == key((then.0, other))
             && close(one.doubled_ms(), other.doubled_ms())
             && close(outage(one), outage(other))
@@ -221,10 +234,10 @@ pub(super) mod tests_only {
     use super::*;
 
     pub fn situation(paths: &Paths, words: &str) -> Result<String> {
-        super::situation(&stage(paths, words)?, words, Format::Human)
+        super::situation(&stage(paths, words)?, words, RehearsalFormat::Human)
     }
 
     pub fn change(paths: &Paths, directory: &std::path::Path) -> Result<String> {
-        super::change(&stage(paths, "")?, directory, paths, Format::Human)
+        super::change(&stage(paths, "")?, directory, paths, RehearsalFormat::Human)
     }
 }

@@ -3,14 +3,14 @@
 
 use super::situation::tests_only as told;
 use super::*;
-use crate::protocol::level::{Faults, ProtectionLevel};
+use crate::protocol::level::{LevelFaults, ProtectionLevel};
 use crate::samples;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use systole_core::status::{SilenceStatus, Verdict};
+use systole_core::status::{SilenceStatus, TimeoutReason};
 use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
@@ -33,9 +33,9 @@ fn paths(root: &Path) -> Paths {
 }
 
 #[test]
-fn the_table_of_a_cable() {
+fn table_lists_the_faults_of_a_serial_link() {
     let root = pair(MEDIA);
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"), &Progress::default());
+    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("/dev/ttyS0"), &ProgressLine::default());
     let page = table::page(&rehearsal, false);
     let (table, _) = page.rsplit_once("\n\n").unwrap();
     let expected = "\
@@ -53,9 +53,9 @@ What the faults mean
 }
 
 #[test]
-fn two_masters_stand_first_and_are_named() {
+fn split_brain_is_listed_first_and_flagged() {
     let root = pair("bcast eth0\n");
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"), &Progress::default());
+    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("eth0"), &ProgressLine::default());
     let page = table::page(&rehearsal, false);
     let first = page.lines().nth(2).unwrap();
     assert!(first.contains("active on both nodes until fixed") && first.ends_with("SPLIT BRAIN"), "{page}");
@@ -64,7 +64,8 @@ fn two_masters_stand_first_and_are_named() {
 #[test]
 fn the_json_is_one_object() {
     let root = pair(MEDIA);
-    let rehearsal = rehearse(stage(&paths(root.path()), "").unwrap(), Some("power-cut alpha"), &Progress::default());
+    let rehearsal =
+        rehearse(stage(&paths(root.path()), "").unwrap(), Some("power-cut alpha"), &ProgressLine::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     assert_eq!(value["faults"][0]["fault"], "power-cut alpha");
     assert_eq!(value["faults"][0]["verdict"], "fine");
@@ -82,7 +83,7 @@ fn progress_written(output: fs::File, mut input: fs::File) -> String {
     });
     let root = directory("bcast eth0\n", "alpha 192.168.1.236\n");
     fs::write(root.path().join("ha.cf"), "bcast eth0\nnode alpha\n").unwrap();
-    rehearse(stage(&paths(root.path()), "").unwrap(), None, &Progress::on(&output));
+    rehearse(stage(&paths(root.path()), "").unwrap(), None, &ProgressLine::on(&output));
     std::io::Write::write_all(&mut &output, &[0]).unwrap();
     reader.join().unwrap()
 }
@@ -121,7 +122,7 @@ fn files_with_errors_are_shown_as_check_shows_them() {
 }
 
 #[test]
-fn a_situation_and_a_change_are_told() {
+fn plan_describes_a_fault_and_a_configuration_change() {
     let root = pair(MEDIA);
     let text = told::situation(&paths(root.path()), "unplug alpha eth0").unwrap();
     assert!(text.contains("beta takes over; fails back to alpha\n  outage 0."), "{text}");
@@ -136,7 +137,7 @@ fn a_situation_and_a_change_are_told() {
 }
 
 #[test]
-fn a_group_with_a_name_is_told_by_it() {
+fn named_group_is_shown_by_its_name() {
     let root = directory("bcast eth0\n", "alpha IPaddr2::192.168.1.236/24/eth0\n#@ name=shop\n");
     let other = directory(MEDIA, "beta IPaddr2::192.168.1.236/24/eth0\n");
     let situation = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
@@ -148,16 +149,16 @@ fn a_group_with_a_name_is_told_by_it() {
     );
 }
 
-fn in_force(status: &systole_core::Status, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
-    let faults = Faults { fixed: fixed.to_vec(), ..Faults::of(status, &Default::default(), &[]) };
-    level::of_files(paths, &status.node, faults).unwrap()
+fn in_force(status: &systole_core::ClusterStatus, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
+    let faults = LevelFaults { fixed: fixed.to_vec(), ..LevelFaults::of(status, &Default::default(), &[]) };
+    level::from_files(paths, &status.node, faults).unwrap()
 }
 
 #[test]
 fn the_level_in_force_follows_the_links() {
     let root = directory("bcast eth0\nserial /dev/ttyS0\n", "alpha IPaddr2::192.168.1.236/24/eth0:0\n");
     let mut status = samples::status();
-    let found = |status: &systole_core::Status| in_force(status, &[], &paths(root.path())).detail;
+    let found = |status: &systole_core::ClusterStatus| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
     assert!(derived.missing.contains("without a witness"), "{}", derived.missing);
@@ -191,7 +192,7 @@ fn the_level_in_force_follows_the_links() {
     // A link that failed before the node died still counts as failed.
     status.nodes[1].silence = Some(SilenceStatus {
         verdict_ms: 10_000,
-        verdict: Verdict::NoUse,
+        verdict: TimeoutReason::NoUse,
         worst_gap_ms: 0,
         watched_s: 0,
         lost: 0,
@@ -199,7 +200,7 @@ fn the_level_in_force_follows_the_links() {
         own_stalls: 0,
         worst_stall_ms: 0,
         better_deadtime_ms: None,
-        pulse: None,
+        host_probe: None,
     });
     assert_eq!(found(&status).unwrap().now, None);
     for last_beat_ms in [None, Some(3_600_000)] {
@@ -209,7 +210,7 @@ fn the_level_in_force_follows_the_links() {
     }
     fs::remove_file(root.path().join("ha.cf")).unwrap();
     assert!(
-        level::of_files(&paths(root.path()), &status.node, Faults::default())
+        level::from_files(&paths(root.path()), &status.node, LevelFaults::default())
             .unwrap_err()
             .to_string()
             .contains("cannot be read")
@@ -253,8 +254,8 @@ fn check_says_what_expire_off_costs() {
     fs::set_permissions(root.path().join("authkeys"), fs::Permissions::from_mode(0o600)).unwrap();
     let (sources, around) = surroundings::gather(&paths(root.path()));
     // Ignore the interfaces and ports of the test host.
-    let around = Surroundings { uname: "alpha".into(), my_uid: around.my_uid, ..Surroundings::default() };
-    let text = level::for_people(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
+    let around = HostFacts { uname: "alpha".into(), my_uid: around.my_uid, ..HostFacts::default() };
+    let text = level::render_text(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
     assert!(text.starts_with("Protection level 0 of 4: a network fault can cause"), "{text}");
     assert!(text.contains("Risk: if the daemon on alpha is killed, the address of"), "{text}");
     assert!(text.contains("To raise it: enable address expiry (`#@ expire on`"), "{text}");
@@ -264,10 +265,10 @@ fn check_says_what_expire_off_costs() {
 fn check_advises_to_repair_a_link_rather_than_to_add_one() {
     let root = pair(MEDIA);
     let (sources, around) = surroundings::gather(&paths(root.path()));
-    let (sources, around) = anywhere(sources, around);
-    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..around });
+    let (sources, around) = without_host_facts(sources, around);
+    let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
     let down = [systole_core::LinkName("/dev/ttyS0".into())].into();
-    let text = level::for_people(&reading.configuration.unwrap(), &down);
+    let text = level::render_text(&reading.configuration.unwrap(), &down);
     assert!(text.starts_with("Protection level 0 of 4") && !text.contains("bcast"), "{text}");
     assert!(text.contains("/dev/ttyS0. Once that is fixed, the level is 2."), "{text}");
 }
@@ -277,23 +278,24 @@ fn check_and_rehearse_print_the_same_level_for_programs() {
     let root = pair("bcast eth0\n");
     let stage = stage(&paths(root.path()), "").unwrap();
     let (sources, around) = surroundings::gather(&paths(root.path()));
-    let (sources, around) = anywhere(sources, around);
-    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..around });
-    let mut checked = level::for_programs(&reading.configuration.unwrap(), &Default::default()).unwrap();
-    let found = rehearse(stage, Some("silent eth0"), &Progress::default());
-    let level = Level::of(found.stage.plan(), &found.rows);
-    let raise = Proposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
+    let (sources, around) = without_host_facts(sources, around);
+    let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
+    let mut checked = level::render_json(&reading.configuration.unwrap(), &Default::default()).unwrap();
+    let found = rehearse(stage, Some("silent eth0"), &ProgressLine::default());
+    let level = RehearsedLevel::of(found.stage.plan(), &found.rows);
+    let raise = LevelProposal { line: Some("bcast eth1".into()), expire: false, level: 2 };
     // Only a rehearsal knows how long a split brain lasts.
     checked["because"] = level.because.as_str().into();
     assert_eq!(checked, json::level(&level, Some(&raise)));
 }
 
 #[test]
-fn of_many_groups_one_speaks_for_its_kind_and_any_can_be_named() {
+fn similar_groups_share_a_representative_unless_named() {
     let line = |n: usize| format!("{} 192.168.2.{n}\n", if n == 7 { "beta" } else { "alpha" });
     let root = directory(MEDIA, &(1..=40).map(line).collect::<String>());
     let set = |words: &str| stage(&paths(root.path()), words).unwrap();
-    let names = |stage: &Stage| stage.plan().groups().iter().map(|group| group.key.clone()).collect::<Vec<_>>();
+    let names =
+        |stage: &RehearsalCluster| stage.plan().groups().iter().map(|group| group.key.clone()).collect::<Vec<_>>();
     assert_eq!(names(&set("")), ["192.168.2.1", "192.168.2.7"]);
     let named = set("agent-start-fails alpha 192.168.2.33");
     assert_eq!(names(&named), ["192.168.2.1", "192.168.2.7", "192.168.2.33"]);
@@ -301,7 +303,7 @@ fn of_many_groups_one_speaks_for_its_kind_and_any_can_be_named() {
     assert_eq!(named.owner_of("192.168.2.8"), named.owner_of("192.168.2.33"));
     let text = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
     assert!(text.contains("192.168.2.1 and 38 similar groups: beta takes over"), "{text}");
-    let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"), &Progress::default());
+    let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"), &ProgressLine::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
     let groups = value["faults"][0]["groups"].as_array().unwrap();
     assert_eq!((groups.len(), groups[39]["group"].as_str()), (40, Some("192.168.2.40")));
@@ -336,5 +338,5 @@ fn a_rehearsal_waits_until_the_loss_of_an_object_store_is_noticed() {
     let words = format!("witness-down and after {} silent eth0", stage.gaps_ms()[2] / 1000);
     let (name, acts) = stage.read(&words).unwrap();
     let row = stage.situation(name, acts);
-    assert!(row.of_group(0).all(|course| course.doubled_ms > systole_sim::rehearse::TWO_MASTERS_MS), "{row:?}");
+    assert!(row.of_group(0).all(|course| course.doubled_ms > systole_sim::rehearse::SPLIT_BRAIN_MS), "{row:?}");
 }

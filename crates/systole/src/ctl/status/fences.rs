@@ -1,12 +1,12 @@
 //! The Fences section of the detailed status.
 
 use super::table::{DIM, GREEN, RED, plain, table};
-use crate::protocol::Fencing;
+use crate::protocol::FenceDeviceStatus;
 use crate::time::span;
 
 /// Renders one row for each fence device.
-pub fn lines(all: &[Fencing], colour: bool) -> String {
-    let row = |one: &Fencing| {
+pub fn lines(all: &[FenceDeviceStatus], colour: bool) -> String {
+    let row = |one: &FenceDeviceStatus| {
         let state = match (&one.fails, one.tested_ms) {
             (Some(_), _) => plain("fails", RED),
             (None, Some(_)) => plain("works", GREEN),

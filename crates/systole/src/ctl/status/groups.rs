@@ -1,6 +1,6 @@
 //! The Groups section of the detailed status. If there are many groups, those in the same state share a row.
 
-use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, aligned, paint, plain};
+use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, aligned, paint, plain};
 use crate::protocol::Finding;
 use crate::text::clean;
 use crate::time::span;
@@ -11,9 +11,9 @@ use crate::verdict::{joined, replica_state, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use systole_core::replication::DetailKind;
-use systole_core::right::Arbiter;
+use systole_core::right::GrantArbiter;
 use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, Elsewhere, Fitness, Lead, NodeName, Status, Warmth};
+use systole_core::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 
 /// Up to this many groups have a row each.
 const FEW: usize = 6;
@@ -23,9 +23,9 @@ const TOGETHER_MS: u64 = 60_000;
 const STALLED_MS: u64 = 10_000;
 
 /// One or more groups in the same state.
-struct Row<'a> {
+struct GroupRow<'a> {
     groups: Vec<&'a GroupStatus>,
-    cells: [Cell; 3],
+    cells: [TableCell; 3],
     /// The lines shown below the row.
     notes: String,
 }
@@ -33,13 +33,13 @@ struct Row<'a> {
 /// Appends the section. `now_ms` is the time at which the status was taken.
 pub fn groups(
     out: &mut String,
-    status: &Status,
+    status: &ClusterStatus,
     services: &BTreeMap<String, Vec<String>>,
     findings: &[Finding],
     now_ms: u64,
     colour: bool,
 ) {
-    let mut rows: Vec<Row<'_>> = Vec::new();
+    let mut rows: Vec<GroupRow<'_>> = Vec::new();
     for group in &status.groups {
         let unready = is_unready_standby(group, findings);
         let (cells, mut notes) = (cells(group, status, unready), String::new());
@@ -53,13 +53,13 @@ pub fn groups(
             let _ = writeln!(notes, "    {}", paint(&detection::sentence(detection), DIM, colour));
         }
         warm(&mut notes, group, status, colour);
-        copy(&mut notes, group, colour);
-        let alike = |row: &&mut Row<'_>| {
+        replica(&mut notes, group, colour);
+        let alike = |row: &&mut GroupRow<'_>| {
             row.cells == cells && row.notes == notes && age(row.groups[0]).abs_diff(age(group)) < TOGETHER_MS
         };
         match rows.iter_mut().find(alike) {
             Some(row) if status.groups.len() > FEW => row.groups.push(group),
-            _ => rows.push(Row { groups: vec![group], cells, notes }),
+            _ => rows.push(GroupRow { groups: vec![group], cells, notes }),
         }
     }
     rows.sort_by_key(|row| row.groups[0].serving(&status.node).next().is_some());
@@ -87,8 +87,8 @@ fn age(group: &GroupStatus) -> u64 {
     group.period.as_ref().map_or(0, |period| period.for_ms)
 }
 
-impl Row<'_> {
-    fn all_cells(&self, now_ms: u64) -> Vec<Cell> {
+impl GroupRow<'_> {
+    fn all_cells(&self, now_ms: u64) -> Vec<TableCell> {
         let name = match &self.groups[..] {
             [one] => one.label().to_owned(),
             many => format!("{} groups", many.len()),
@@ -100,7 +100,7 @@ impl Row<'_> {
 }
 
 /// Returns the cells for the group's active node, its home node, and its state on this node.
-fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
+fn cells(group: &GroupStatus, status: &ClusterStatus, unready: bool) -> [TableCell; 3] {
     let serving: Vec<_> = group.serving(&status.node).collect();
     let owner = match (serving.as_slice(), group.here) {
         (_, ClaimState::Blocked) => plain("BLOCKED here", RED),
@@ -111,7 +111,9 @@ fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
         ([], ClaimState::Running) if group.starting.is_empty() => plain("here, without addresses", RED),
         ([], _) if !group.owners.is_empty() => plain(&format!("starting on {}", joined(&group.owners)), YELLOW),
         ([], _) if let Some((node, _)) = runs_beyond_reach(group) => plain(&format!("on {node}, unreachable"), YELLOW),
-        ([], _) if matches!(group.elsewhere, Some(Elsewhere::Answers { .. })) => plain("on another machine", YELLOW),
+        ([], _) if matches!(group.elsewhere, Some(UnknownLocation::Answers { .. })) => {
+            plain("on another machine", YELLOW)
+        }
         ([], ClaimState::Want) => plain("not running yet", RED),
         ([], _) if group.elsewhere.is_some() => plain("on no reachable node", RED),
         ([], _) => plain("not running", RED),
@@ -126,11 +128,11 @@ fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
     let here = match group.here {
         ClaimState::Stopping => plain("stopping here", YELLOW),
         ClaimState::Blocked => plain("may still run here", RED),
-        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == Lead::NotHere) => {
+        _ if group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere) => {
             plain("not the leader", DIM)
         }
-        _ if group.copy.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("replica stale here", YELLOW),
-        _ if group.copy.as_ref().is_some_and(|copy| copy.blocked || !copy.complete || copy.trouble.is_some())
+        _ if group.replica.as_ref().is_some_and(|copy| copy.outdated.is_some()) => plain("replica stale here", YELLOW),
+        _ if group.replica.as_ref().is_some_and(|copy| copy.blocked || !copy.complete || copy.trouble.is_some())
             && group.fitness != Fitness::Failed
             && !group.owners.contains(&status.node) =>
         {
@@ -143,18 +145,18 @@ fn cells(group: &GroupStatus, status: &Status, unready: bool) -> [Cell; 3] {
 }
 
 /// Appends a line with the state of the group's warm services on each node.
-fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
+fn warm(out: &mut String, group: &GroupStatus, status: &ClusterStatus, colour: bool) {
     let Some(warm) = &group.warm else { return };
     let mine = group.here.runs();
     let here = match warm.here {
         _ if mine => ("active", GREEN),
-        Warmth::Warm => ("ready", GREEN),
-        Warmth::Warming => ("starting", YELLOW),
-        Warmth::Unknown if status.maintenance.is_some() => ("not checked during maintenance", DIM),
-        Warmth::Unknown => ("unknown", YELLOW),
-        Warmth::Cooling => ("stopping", YELLOW),
-        Warmth::Cold => ("not running", RED),
-        Warmth::Stuck => ("failed to stop", RED),
+        WarmState::Warm => ("ready", GREEN),
+        WarmState::Warming => ("starting", YELLOW),
+        WarmState::Unknown if status.maintenance.is_some() => ("not checked during maintenance", DIM),
+        WarmState::Unknown => ("unknown", YELLOW),
+        WarmState::Cooling => ("stopping", YELLOW),
+        WarmState::Cold => ("not running", RED),
+        WarmState::Stuck => ("failed to stop", RED),
     };
     let other = |(name, ready): &(NodeName, bool)| match ready {
         _ if group.owners.contains(name) => (name.to_string(), "active", GREEN),
@@ -168,8 +170,8 @@ fn warm(out: &mut String, group: &GroupStatus, status: &Status, colour: bool) {
 }
 
 /// Appends the state of the group's replica.
-fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
-    let Some(copy) = &group.copy else { return };
+fn replica(out: &mut String, group: &GroupStatus, colour: bool) {
+    let Some(copy) = &group.replica else { return };
     let stands = match (copy.complete, copy.behind_bytes) {
         (true, _) => paint("in sync", GREEN, colour),
         (false, Some(bytes @ 1..)) => paint(&format!("{} kB behind", bytes.div_ceil(1000)), YELLOW, colour),
@@ -177,10 +179,10 @@ fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
     };
     let right = match (&copy.right, copy.arbiter) {
         (Some(node), _) => format!("{node} may run standalone"),
-        (None, Arbiter::Witness(_)) => "running standalone requires the witness's approval".to_owned(),
-        (None, Arbiter::Fence) => "running standalone requires fencing the peer".to_owned(),
-        (None, Arbiter::Silence) => "either node may run standalone".to_owned(),
-        (None, Arbiter::Nobody) => "neither node may run standalone".to_owned(),
+        (None, GrantArbiter::Witness(_)) => "running standalone requires the witness's approval".to_owned(),
+        (None, GrantArbiter::Fence) => "running standalone requires fencing the peer".to_owned(),
+        (None, GrantArbiter::Silence) => "either node may run standalone".to_owned(),
+        (None, GrantArbiter::Nobody) => "neither node may run standalone".to_owned(),
     };
     let trouble = copy.trouble.as_ref().map(|why| format!("; {}", clean(why, 700))).unwrap_or_default();
     let _ = writeln!(
@@ -198,7 +200,7 @@ fn copy(out: &mut String, group: &GroupStatus, colour: bool) {
 }
 
 /// Describes whether this node could run the group. The cell is empty on a healthy active node.
-fn fitness(fitness: Fitness, mine: bool) -> Cell {
+fn fitness(fitness: Fitness, mine: bool) -> TableCell {
     match fitness {
         Fitness::Fit if mine => plain("", ""),
         Fitness::Fit => plain("ready to run here", DIM),

@@ -2,30 +2,30 @@
 
 use super::groups::groups;
 use super::keys;
-use super::seen::Seen;
-use super::table::{BOLD, Cell, DIM, GREEN, RED, YELLOW, paint, plain, table};
+use super::seen::StatusReport;
+use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, paint, plain, table};
 use crate::ctl::terminal;
 use crate::exit;
 use crate::text::clean;
 use crate::time::span;
-use crate::verdict::{FRESH_MS, Trouble, headline, safeguards, voices, worst};
+use crate::verdict::{FRESH_MS, StatusProblem, headline, safeguards, voices, worst};
 use std::fmt::Write as _;
-use systole_config::Protection;
-use systole_core::readiness::{Check, Health};
-use systole_core::status::{Named, NodeStatus, PingStatus, PulseStatus, Verdict, VoiceStatus};
-use systole_core::{NodeState, Power, Protocol, Status};
+use systole_config::KeySummary;
+use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_core::status::{HostProbeStatus, NodeStatus, PeerProblem, PingStatus, TimeoutReason, VoterStatus};
+use systole_core::{ClusterStatus, HostProbeProtocol, NodeState, PowerSignal};
 use systole_sys::wait::wall_ms;
 
 /// Display options.
 #[derive(Debug, Clone, Copy)]
-pub struct Style {
+pub struct StatusStyle {
     pub colour: bool,
     /// Include the key in use and the heartbeat statistics.
     pub verbose: bool,
 }
 
 /// Renders the verdict, the problems and all sections except the fence devices.
-pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
+pub fn page(seen: &StatusReport, troubles: &[StatusProblem], style: StatusStyle) -> String {
     let (status, age_ms, colour) = (&*seen.status, seen.age_ms, style.colour);
     let mut out = String::new();
     let age =
@@ -35,16 +35,21 @@ pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
     groups(&mut out, status, &seen.services, &seen.found.findings, wall_ms().saturating_sub(age_ms), colour);
     table(&mut out, "Nodes", status.nodes.iter().map(|n| node(n, status)).collect(), colour);
     for node in &status.nodes {
-        silence(&mut out, node, style);
+        failure_detection(&mut out, node, style);
     }
-    if let Some(all) = &status.voices {
-        table(&mut out, &format!("Quorum: {}", voices::quorum(status)), all.voices.iter().map(voice).collect(), colour);
+    if let Some(all) = &status.quorum {
+        table(
+            &mut out,
+            &format!("Quorum: {}", voices::quorum(status)),
+            all.voters.iter().map(voter_row).collect(),
+            colour,
+        );
     }
     table(&mut out, "Safeguards", status.safeguards.iter().map(|check| safeguard(check, status)).collect(), colour);
     table(&mut out, "Links", status.nodes.iter().flat_map(links).collect(), colour);
     let media = status.media.iter().map(|medium| {
         let state = if medium.open { plain("open", GREEN) } else { plain("not open", RED) };
-        let power = medium.power.map(|power| power_words(power, medium.proven)).unwrap_or_default();
+        let power = medium.power.map(|power| describe_power(power, medium.proven)).unwrap_or_default();
         vec![plain(&medium.link.0, ""), state, plain(&[&medium.detail, power].concat(), DIM)]
     });
     table(&mut out, "Links of this node", media.collect(), colour);
@@ -53,9 +58,9 @@ pub fn page(seen: &Seen, troubles: &[Trouble], style: Style) -> String {
 }
 
 /// Returns the first line of the status, without a newline.
-pub fn verdict_line(status: &Status, troubles: &[Trouble], colour: bool) -> String {
+pub fn verdict_line(status: &ClusterStatus, troubles: &[StatusProblem], colour: bool) -> String {
     let tone = match worst(troubles) {
-        0 if !troubles.iter().any(Trouble::is_doubt) => GREEN,
+        0 if !troubles.iter().any(StatusProblem::is_unmonitored) => GREEN,
         0 | exit::DEGRADED => YELLOW,
         _ => RED,
     };
@@ -68,13 +73,18 @@ pub fn verdict_line(status: &Status, troubles: &[Trouble], colour: bool) -> Stri
 }
 
 /// Appends one line for each problem, including an insecure key and an unfinished key rotation.
-pub fn warnings(out: &mut String, seen: &Seen, troubles: &[Trouble], Style { colour, verbose }: Style) {
+pub fn warnings(
+    out: &mut String,
+    seen: &StatusReport,
+    troubles: &[StatusProblem],
+    StatusStyle { colour, verbose }: StatusStyle,
+) {
     for trouble in troubles {
         let tone = if trouble.code >= exit::DOWN { RED } else { YELLOW };
         let _ = writeln!(out, "  {} {}", paint("!", tone, colour), clean(&trouble.text, 1000));
     }
-    if let Some(protection) = seen.protection.as_ref().filter(|keys| verbose || keys.open().is_some()) {
-        guard(out, protection, colour);
+    if let Some(protection) = seen.protection.as_ref().filter(|keys| verbose || keys.crc_warning().is_some()) {
+        key_protection(out, protection, colour);
     }
     if keys::next(&seen.status).is_some() {
         let nodes = keys::nodes(&seen.status).join("; ");
@@ -85,8 +95,8 @@ pub fn warnings(out: &mut String, seen: &Seen, troubles: &[Trouble], Style { col
 
 /// Appends how heartbeats are protected, as a warning if they can be forged. This is a matter of configuration, so it
 /// does not affect the verdict.
-fn guard(out: &mut String, protection: &Protection, colour: bool) {
-    let (sign, text, tone) = match protection.open() {
+fn key_protection(out: &mut String, protection: &KeySummary, colour: bool) {
+    let (sign, text, tone) = match protection.crc_warning() {
         Some(open) => ("!", open, YELLOW),
         None => (" ", protection.describe(), DIM),
     };
@@ -94,7 +104,7 @@ fn guard(out: &mut String, protection: &Protection, colour: bool) {
     let _ = writeln!(out, "  {} {text}", paint(sign, tone, colour));
 }
 
-fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
+fn node(node: &NodeStatus, status: &ClusterStatus) -> Vec<TableCell> {
     let tone = match node.state {
         NodeState::Active | NodeState::Ping => GREEN,
         NodeState::Up | NodeState::Init => YELLOW,
@@ -117,11 +127,13 @@ fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
         Some(false) => said.push("does NOT receive our heartbeats".into()),
         None => {}
     }
-    match node.named.first() {
-        Some(Named::WrongKey { last_ms, .. }) => said.push(format!("used a different KEY {} ago", span(*last_ms))),
-        Some(Named::Restarting { left_ms }) => said.push(format!("restarting, back within {}", span(*left_ms))),
-        Some(Named::NoDaemon) => said.push("host is up, but systoled is not running".into()),
-        Some(Named::WrongVersion { last_ms, .. }) => {
+    match node.problems.first() {
+        Some(PeerProblem::WrongKey { last_ms, .. }) => {
+            said.push(format!("used a different KEY {} ago", span(*last_ms)))
+        }
+        Some(PeerProblem::Restarting { left_ms }) => said.push(format!("restarting, back within {}", span(*left_ms))),
+        Some(PeerProblem::NoDaemon) => said.push("host is up, but systoled is not running".into()),
+        Some(PeerProblem::WrongVersion { last_ms, .. }) => {
             said.push(format!("used an incompatible VERSION {} ago", span(*last_ms)))
         }
         _ => {}
@@ -138,42 +150,44 @@ fn node(node: &NodeStatus, status: &Status) -> Vec<Cell> {
 }
 
 /// Returns a suffix that describes what a serial link reveals about the peer's power.
-fn power_words(power: Power, proven: bool) -> &'static str {
+fn describe_power(power: PowerSignal, proven: bool) -> &'static str {
     match power {
-        Power::On if proven => "; monitors the peer's power",
-        Power::On => "; appears to monitor the peer's power (not yet confirmed by a power-off)",
-        Power::Lost => "; the peer has no power, or the cable is unplugged",
-        Power::Unreported => "; cannot monitor the peer's power",
+        PowerSignal::On if proven => "; monitors the peer's power",
+        PowerSignal::On => "; appears to monitor the peer's power (not yet confirmed by a power-off)",
+        PowerSignal::Lost => "; the peer has no power, or the cable is unplugged",
+        PowerSignal::Unreported => "; cannot monitor the peer's power",
     }
 }
 
 /// Explains whether a peer is declared dead before `deadtime` and, if not, why.
-pub fn limit_words(verdict: Verdict) -> &'static str {
+pub fn describe_timeout(verdict: TimeoutReason) -> &'static str {
     match verdict {
-        Verdict::Early => "fast failure detection",
-        Verdict::Powerless => "fast failure detection: a direct cable lost its signal, and the host does not respond",
-        Verdict::Pulseless => "fast failure detection: the host stopped answering probes",
-        Verdict::Off => "failover waits for deadtime, because fastdead is off",
-        Verdict::NoUse => "deadtime",
-        Verdict::Deaf => "failover waits for deadtime, because the peer does not receive our heartbeats",
-        Verdict::Restarting => "the peer announced a daemon restart",
-        Verdict::Unread => "failover waits for deadtime, because heartbeats from the peer are being rejected",
-        Verdict::Learning => "failover waits for deadtime, until heartbeats have been measured for a day",
-        Verdict::NotEarlier => {
+        TimeoutReason::Early => "fast failure detection",
+        TimeoutReason::Powerless => {
+            "fast failure detection: a direct cable lost its signal, and the host does not respond"
+        }
+        TimeoutReason::HostProbeFailed => "fast failure detection: the host stopped answering probes",
+        TimeoutReason::Off => "failover waits for deadtime, because fastdead is off",
+        TimeoutReason::NoUse => "deadtime",
+        TimeoutReason::Deaf => "failover waits for deadtime, because the peer does not receive our heartbeats",
+        TimeoutReason::Restarting => "the peer announced a daemon restart",
+        TimeoutReason::Unread => "failover waits for deadtime, because heartbeats from the peer are being rejected",
+        TimeoutReason::Learning => "failover waits for deadtime, until heartbeats have been measured for a day",
+        TimeoutReason::NotEarlier => {
             "failover waits for deadtime, because the measured heartbeat gaps allow no shorter timeout"
         }
-        Verdict::OneLink => "failover waits for deadtime, because fewer than two links are stable",
-        Verdict::Unwitnessed => {
+        TimeoutReason::OneLink => "failover waits for deadtime, because fewer than two links are stable",
+        TimeoutReason::Unwitnessed => {
             "failover waits for deadtime, because all links may share one switch and no ping node answers"
         }
     }
 }
 
 /// Describes the host probe of a peer.
-fn pulse_words(pulse: PulseStatus, verbose: bool) -> String {
+fn describe_host_probe(pulse: HostProbeStatus, verbose: bool) -> String {
     let by = match pulse.answers {
-        Some(Protocol::Icmp) => "ICMP",
-        Some(Protocol::Arp) => "ARP (ping gets no answer)",
+        Some(HostProbeProtocol::Icmp) => "ICMP",
+        Some(HostProbeProtocol::Arp) => "ARP (ping gets no answer)",
         None => return "no host probe: the node answers neither ping nor ARP on a shared network".to_owned(),
     };
     let gap = if verbose && pulse.worst_gap_ms > 0 {
@@ -191,10 +205,10 @@ fn pulse_words(pulse: PulseStatus, verbose: bool) -> String {
 }
 
 /// Appends a peer's failure timeout, its heartbeat statistics and any tuning advice.
-fn silence(out: &mut String, node: &NodeStatus, Style { colour, verbose }: Style) {
+fn failure_detection(out: &mut String, node: &NodeStatus, StatusStyle { colour, verbose }: StatusStyle) {
     // Before the first heartbeat, `initdead` applies and there are no statistics.
     let (Some(silence), Some(_)) = (&node.silence, node.last_beat_ms) else { return };
-    let why = limit_words(silence.verdict);
+    let why = describe_timeout(silence.verdict);
     let mut said = format!("{}: failure timeout {} ({why})", node.name, exact(silence.verdict_ms));
     if verbose {
         let _ = write!(said, "; worst gap {} in {}", exact(silence.worst_gap_ms), span(silence.watched_s * 1000));
@@ -205,8 +219,12 @@ fn silence(out: &mut String, node: &NodeStatus, Style { colour, verbose }: Style
             write!(said, ", {} stalls of this node (longest {})", silence.own_stalls, exact(silence.worst_stall_ms));
     }
     let _ = writeln!(out, "    {}", paint(&said, DIM, colour));
-    if let Some(pulse) = silence.pulse {
-        let _ = writeln!(out, "    {}", paint(&format!("{}: {}", node.name, pulse_words(pulse, verbose)), DIM, colour));
+    if let Some(pulse) = silence.host_probe {
+        let _ = writeln!(
+            out,
+            "    {}",
+            paint(&format!("{}: {}", node.name, describe_host_probe(pulse, verbose)), DIM, colour)
+        );
     }
     if let Some(advice) = deadtime_advice(node) {
         let _ = writeln!(out, "    {} {advice}", paint("!", YELLOW, colour));
@@ -225,7 +243,7 @@ fn exact(ms: u64) -> String {
     if ms.is_multiple_of(1000) { format!("{}s", ms / 1000) } else { format!("{ms}ms") }
 }
 
-fn links(node: &NodeStatus) -> Vec<Vec<Cell>> {
+fn links(node: &NodeStatus) -> Vec<Vec<TableCell>> {
     let row = |link: &systole_core::status::LinkStatus| {
         let state = if link.up { plain("up", GREEN) } else { plain("down", RED) };
         let age = link
@@ -236,16 +254,16 @@ fn links(node: &NodeStatus) -> Vec<Vec<Cell>> {
     node.links.iter().map(row).collect()
 }
 
-fn voice(voice: &VoiceStatus) -> Vec<Cell> {
+fn voter_row(voice: &VoterStatus) -> Vec<TableCell> {
     let kind = plain(if voice.witness { "witness" } else { "node" }, if voice.trouble.is_some() { RED } else { "" });
-    vec![plain(&voice.name, BOLD), kind, plain(&voices::word(voice), "")]
+    vec![plain(&voice.name, BOLD), kind, plain(&voices::describe_vote(voice), "")]
 }
 
-fn safeguard(check: &Check, status: &Status) -> Vec<Cell> {
+fn safeguard(check: &SafeguardCheck, status: &ClusterStatus) -> Vec<TableCell> {
     let tone = match check.result {
-        Health::Healthy => GREEN,
-        Health::Failed => RED,
-        Health::Unknown => YELLOW,
+        SafeguardHealth::Healthy => GREEN,
+        SafeguardHealth::Failed => RED,
+        SafeguardHealth::Unknown => YELLOW,
     };
     vec![
         plain(&safeguards::title(check, status), BOLD),
@@ -254,7 +272,7 @@ fn safeguard(check: &Check, status: &Status) -> Vec<Cell> {
     ]
 }
 
-fn ping(ping: &PingStatus) -> Vec<Cell> {
+fn ping(ping: &PingStatus) -> Vec<TableCell> {
     let state = if ping.alive { plain("answers", GREEN) } else { plain("dead", RED) };
     let age = ping.last_answer_ms.map_or_else(|| "never answered".into(), |ms| format!("last answer {} ago", span(ms)));
     vec![plain(ping.name.as_str(), BOLD), state, plain(&age, "")]

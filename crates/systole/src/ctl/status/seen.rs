@@ -1,32 +1,35 @@
 //! The daemon's status response, its problems, and its JSON form.
 
-use crate::protocol::decision::OfGroup;
-use crate::protocol::level::Derived;
-use crate::protocol::{Fencing, Finding, Found, LostRoute, ProtectionLevel, Reply, Rival, Service, ServiceState, Told};
+use crate::protocol::decision::GroupDecisions;
+use crate::protocol::level::LevelDetail;
+use crate::protocol::{
+    AddressConflict, ControlReply, ControlResponse, FenceDeviceStatus, Finding, LostRoute, NodeFindings,
+    ProtectionLevel, ServiceFinding, ServiceState,
+};
 use crate::text::clean;
 use crate::verdict;
-use crate::verdict::found::troubles;
-use crate::verdict::{Trouble, worst};
+use crate::verdict::found::all_problems;
+use crate::verdict::{StatusProblem, worst};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use systole_config::Protection;
-use systole_core::{Answer, Status};
+use systole_config::KeySummary;
+use systole_core::{ClusterResponse, ClusterStatus};
 
 /// The status of the heart process, together with the data that the hands process adds.
 #[derive(Debug, Clone)]
-pub struct Seen {
-    pub status: Box<Status>,
+pub struct StatusReport {
+    pub status: Box<ClusterStatus>,
     pub age_ms: u64,
-    pub protection: Option<Protection>,
-    pub found: Found,
-    pub fences: Vec<Fencing>,
+    pub protection: Option<KeySummary>,
+    pub found: NodeFindings,
+    pub fences: Vec<FenceDeviceStatus>,
     /// The latest decisions, if they were requested.
-    pub decisions: Vec<OfGroup>,
+    pub decisions: Vec<GroupDecisions>,
     pub level: Option<ProtectionLevel>,
     /// The reason why the daemon could not derive a protection level.
     pub no_level: Option<String>,
     /// Maps each name, address or service that identifies a group to the group's key.
-    pub called: BTreeMap<String, String>,
+    pub group_aliases: BTreeMap<String, String>,
     /// The configured name of each group, by key.
     pub names: BTreeMap<String, String>,
     /// The services of each group, by key.
@@ -35,19 +38,30 @@ pub struct Seen {
     pub version: Option<String>,
 }
 
-impl Seen {
+impl StatusReport {
     /// Extracts the status from a response.
     ///
     /// # Errors
     /// Returns the reply if it is not a status.
-    pub fn of(told: Told) -> Result<Seen, Reply> {
-        let Told {
-            reply, protection, found, fences, decisions, level, no_level, called, names, services, version, ..
+    pub fn of(told: ControlResponse) -> Result<StatusReport, ControlReply> {
+        let ControlResponse {
+            reply,
+            protection,
+            found,
+            fences,
+            decisions,
+            level,
+            no_level,
+            group_aliases: called,
+            names,
+            services,
+            version,
+            ..
         } = told;
         match reply {
-            Reply { age_ms, answer: Answer::Status(status) } => {
+            ControlReply { age_ms, answer: ClusterResponse::Status(status) } => {
                 let decisions = decisions.unwrap_or_default();
-                Ok(Seen {
+                Ok(StatusReport {
                     status,
                     age_ms,
                     protection,
@@ -56,7 +70,7 @@ impl Seen {
                     decisions,
                     level,
                     no_level,
-                    called,
+                    group_aliases: called,
                     names,
                     services,
                     version,
@@ -67,14 +81,14 @@ impl Seen {
     }
 
     /// Returns all problems, worst first.
-    pub fn troubles(&self) -> Vec<Trouble> {
-        let mut all = troubles(&self.status, self.age_ms, &self.found);
+    pub fn problems(&self) -> Vec<StatusProblem> {
+        let mut all = all_problems(&self.status, self.age_ms, &self.found);
         all.extend(self.outdated());
         all
     }
 
     /// Returns a remark if the daemon has not been restarted since an upgrade, which is left to the operator.
-    fn outdated(&self) -> Option<Trouble> {
+    fn outdated(&self) -> Option<StatusProblem> {
         let runs = match self.version.as_deref() {
             Some(version) if version == crate::VERSION => return None,
             Some(version) => format!("version {}", clean(version, 100)),
@@ -84,24 +98,24 @@ impl Seen {
             "{runs} of systoled still runs here, but {} is installed; to finish the upgrade, run: systole restart",
             crate::VERSION
         );
-        Some(Trouble::new(0, text))
+        Some(StatusProblem::new(0, text))
     }
 
     /// Returns the JSON form. Keys may be added, but never changed or removed.
-    pub fn object<'a>(&'a self, troubles: &'a [Trouble], level: Option<&'a Derived>) -> Object<'a> {
+    pub fn object<'a>(&'a self, troubles: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
         let (exit, found) = (worst(troubles), self.found.by_kind());
-        Object {
-            verdict: verdict::word(exit),
+        StatusJson {
+            verdict: verdict::json_verdict(exit),
             exit,
             age_ms: self.age_ms,
             troubles: troubles.iter().map(|t| t.text.as_str()).collect(),
-            protection: self.protection.as_ref().map(|keys| Protected { keys, open: keys.open() }),
-            rivals: found.rivals,
+            protection: self.protection.as_ref().map(|keys| ProtectionJson { keys, open: keys.crc_warning() }),
+            address_conflicts: found.address_conflicts,
             lost_routes: found.routes,
             findings: found.findings,
             fences: &self.fences,
             not_watched: self.not_watched().map(|service| service.service.as_str()).collect(),
-            level: level.map(Derived::in_force),
+            level: level.map(LevelDetail::in_force),
             level_detail: level,
             version: self.version.as_deref(),
             status: &self.status,
@@ -109,7 +123,7 @@ impl Seen {
     }
 
     /// Returns the services that are not monitored.
-    pub fn not_watched(&self) -> impl Iterator<Item = &Service> {
+    pub fn not_watched(&self) -> impl Iterator<Item = &ServiceFinding> {
         self.found
             .findings
             .iter()
@@ -117,43 +131,44 @@ impl Seen {
             .filter(|service| service.state == ServiceState::NotWatched)
     }
 
-    pub(super) fn json(&self, troubles: &[Trouble], level: Option<&Derived>) -> String {
+    pub(super) fn json(&self, troubles: &[StatusProblem], level: Option<&LevelDetail>) -> String {
         serde_json::to_string_pretty(&self.object(troubles, level)).unwrap_or_default() + "\n"
     }
 }
 
 #[derive(Debug, Serialize)]
-struct Protected<'a> {
+struct ProtectionJson<'a> {
     #[serde(flatten)]
-    keys: &'a Protection,
+    keys: &'a KeySummary,
     /// The security warning and its fix, or null if the keys are secure.
     open: Option<String>,
 }
 
 /// The output of `systole status --json`.
 #[derive(Debug, Serialize)]
-pub struct Object<'a> {
+pub struct StatusJson<'a> {
     verdict: &'static str,
     exit: u8,
     age_ms: u64,
     troubles: Vec<&'a str>,
-    protection: Option<Protected<'a>>,
+    protection: Option<ProtectionJson<'a>>,
     /// Other machines that answer for addresses of this node, or for all addresses.
-    rivals: Vec<Rival>,
+    #[serde(rename = "rivals")]
+    address_conflicts: Vec<AddressConflict>,
     /// Routes that have disappeared from this node.
     lost_routes: Vec<LostRoute>,
     /// All other findings on this node.
     findings: Vec<Finding>,
     /// The fence devices for the peers.
-    fences: &'a [Fencing],
+    fences: &'a [FenceDeviceStatus],
     /// Services that are not monitored.
     not_watched: Vec<&'a str>,
     /// The current protection level, taking faults into account, or null if it is unknown.
     level: Option<u8>,
     /// The configured level, what the next level requires, and the effect of current faults.
-    level_detail: Option<&'a Derived>,
+    level_detail: Option<&'a LevelDetail>,
     /// The daemon's version, or null for the earliest releases.
     version: Option<&'a str>,
     #[serde(flatten)]
-    status: &'a Status,
+    status: &'a ClusterStatus,
 }

@@ -1,8 +1,8 @@
 //! The default output of `systole status`: at most ten lines for a healthy cluster. See page.rs for `--verbose`.
 
 use super::groups::groups;
-use super::page::{self, Style};
-use super::seen::Seen;
+use super::page::{self, StatusStyle};
+use super::seen::StatusReport;
 use super::table::{BOLD, GREEN, YELLOW, paint};
 use crate::protocol::ProtectionLevel;
 use crate::text::clean;
@@ -17,9 +17,9 @@ use systole_sys::wait::wall_ms;
 const MAX_GROUP_LINES: usize = 4;
 
 /// Renders the summary, without the protection level.
-pub fn summary(seen: &Seen, colour: bool) -> String {
+pub fn summary(seen: &StatusReport, colour: bool) -> String {
     let status = &*seen.status;
-    let troubles = seen.troubles();
+    let troubles = seen.problems();
     let failover = readiness(status, seen.age_ms, &seen.found);
     let now_ms = wall_ms().saturating_sub(seen.age_ms);
     let line = |label: &str, text: &str, tone: &str| {
@@ -27,7 +27,7 @@ pub fn summary(seen: &Seen, colour: bool) -> String {
     };
 
     let mut out = page::verdict_line(status, &troubles, colour) + "\n";
-    page::warnings(&mut out, seen, &troubles, Style { colour, verbose: false });
+    page::warnings(&mut out, seen, &troubles, StatusStyle { colour, verbose: false });
     for advice in status.nodes.iter().filter_map(page::deadtime_advice) {
         out += &format!("  {} {advice}\n", paint("!", YELLOW, colour));
     }
@@ -64,17 +64,17 @@ fn needs_detail(group: &GroupStatus) -> bool {
     has_cold_peer || group.here == ClaimState::Stopping
 }
 
-fn group(group: &GroupStatus, seen: &Seen, now_ms: u64) -> String {
+fn group(group: &GroupStatus, seen: &StatusReport, now_ms: u64) -> String {
     let mut text = format!("{} runs on {}", group.label(), joined(&group.owners));
     text.extend(since(group, now_ms).map(|since| format!(" {since}")));
     text.extend(services(group, seen).map(|services| format!("; services: {services}")));
-    if group.copy.as_ref().is_some_and(|replica| replica.complete) {
+    if group.replica.as_ref().is_some_and(|replica| replica.complete) {
         text += "; replica in sync";
     }
     text
 }
 
-fn groups_by_node(seen: &Seen) -> Vec<String> {
+fn groups_by_node(seen: &StatusReport) -> Vec<String> {
     let mut by_node = BTreeMap::<String, Vec<String>>::new();
     for group in &seen.status.groups {
         let services = services(group, seen).map(|services| format!(" ({services})")).unwrap_or_default();
@@ -83,7 +83,7 @@ fn groups_by_node(seen: &Seen) -> Vec<String> {
     by_node.iter().map(|(node, groups)| format!("{} on {node}: {}", groups.len(), groups.join(", "))).collect()
 }
 
-fn services(group: &GroupStatus, seen: &Seen) -> Option<String> {
+fn services(group: &GroupStatus, seen: &StatusReport) -> Option<String> {
     seen.services.get(&group.key).filter(|names| !names.is_empty()).map(|names| names.join(", "))
 }
 

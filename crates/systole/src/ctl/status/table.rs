@@ -11,15 +11,15 @@ pub const BOLD: &str = "1";
 pub const DIM: &str = "2";
 
 /// A cell: its text and its colour, empty for none.
-pub type Cell = (String, &'static str);
+pub type TableCell = (String, &'static str);
 
 /// Creates a cell, escaping control characters.
-pub fn plain(text: &str, tone: &'static str) -> Cell {
+pub fn plain(text: &str, tone: &'static str) -> TableCell {
     (clean(text, 200), tone)
 }
 
 /// Appends a heading and aligned rows, or nothing if there are no rows.
-pub fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) {
+pub fn table(out: &mut String, title: &str, rows: Vec<Vec<TableCell>>, colour: bool) {
     if !rows.is_empty() {
         let _ = writeln!(out, "\n{}", paint(title, BOLD, colour));
         out.extend(aligned(&rows, colour));
@@ -27,7 +27,7 @@ pub fn table(out: &mut String, title: &str, rows: Vec<Vec<Cell>>, colour: bool) 
 }
 
 /// Returns one line for each row, with the columns aligned.
-pub fn aligned(rows: &[Vec<Cell>], colour: bool) -> impl Iterator<Item = String> {
+pub fn aligned(rows: &[Vec<TableCell>], colour: bool) -> impl Iterator<Item = String> {
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let widest = |n: usize| rows.iter().filter_map(|row| row.get(n)).map(|(text, _)| width(text)).max().unwrap_or(0);
     let widths: Vec<usize> = (0..columns).map(widest).collect();

@@ -4,36 +4,45 @@
 mod summary;
 mod warm;
 
-use super::page::Style;
-use super::{Seen, StatusArgs, for_people};
-use crate::protocol::level::Derived;
-use crate::protocol::{Detail, Reply, Service, ServiceState, Told};
+use super::page::StatusStyle;
+use super::{StatusArgs, StatusReport, for_people};
+use crate::protocol::level::LevelDetail;
+use crate::protocol::{ControlReply, ControlResponse, FindingDetail, ServiceFinding, ServiceState};
 use crate::samples::{status, status_with_ping};
-use crate::verdict::{Trouble, troubles, worst};
+use crate::verdict::{StatusProblem, problems, worst};
 use serde_json::json;
-use systole_config::{KeyName, Method, Protection};
+use systole_config::{AuthMethod, KeyName, KeySummary};
 use systole_core::status::{
-    FollowStatus, MaintenanceStatus, Named, Period, PingStatus, PulseStatus, SilenceStatus, Verdict,
+    FollowStatus, HostProbeStatus, MaintenanceStatus, PeerProblem, PingStatus, SilenceStatus, TimeoutReason,
+    UptimePeriod,
 };
 use systole_core::{
-    Answer, ClaimState, Elsewhere, Fitness, Lead, LinkName, NodeName, NodeState, Protocol, Status, WarmStatus, Warmth,
+    ClaimState, ClusterResponse, ClusterStatus, Fitness, HostProbeProtocol, LeaderState, LinkName, NodeName, NodeState,
+    UnknownLocation, WarmState, WarmStatus,
 };
 
-fn seen(status: &Status, age_ms: u64) -> Seen {
-    let reply = Reply { age_ms, answer: Answer::Status(Box::new(status.clone())) };
-    Seen::of(Told { version: Some(crate::VERSION.to_owned()), ..Told::alone(reply) }).unwrap()
+fn seen(status: &ClusterStatus, age_ms: u64) -> StatusReport {
+    let reply = ControlReply { age_ms, answer: ClusterResponse::Status(Box::new(status.clone())) };
+    StatusReport::of(ControlResponse { version: Some(crate::VERSION.to_owned()), ..ControlResponse::from_reply(reply) })
+        .unwrap()
 }
 
 /// The page of `status --verbose`.
-fn page(status: &Status, age_ms: u64, troubles: &[Trouble], keys: Option<&Protection>, colour: bool) -> String {
-    let seen = Seen { protection: keys.cloned(), ..seen(status, age_ms) };
-    super::page::page(&seen, troubles, Style { colour, verbose: true })
+fn page(
+    status: &ClusterStatus,
+    age_ms: u64,
+    troubles: &[StatusProblem],
+    keys: Option<&KeySummary>,
+    colour: bool,
+) -> String {
+    let seen = StatusReport { protection: keys.cloned(), ..seen(status, age_ms) };
+    super::page::page(&seen, troubles, StatusStyle { colour, verbose: true })
 }
 
 /// Each case has a name, a change to a healthy status, the exit status, and part of the first problem's message.
 #[test]
-fn each_picture_has_its_exit_status() {
-    type Change = fn(&mut Status);
+fn each_fault_has_its_exit_status() {
+    type Change = fn(&mut ClusterStatus);
     let table: [(&str, Change, u8, &str); 26] = [
         ("fine", |_| {}, 0, ""),
         (
@@ -52,7 +61,7 @@ fn each_picture_has_its_exit_status() {
             "other key",
             |s| {
                 s.nodes[1].state = NodeState::Dead;
-                s.nodes[1].named = vec![Named::WrongKey { link: LinkName("eth0".into()), last_ms: 100 }];
+                s.nodes[1].problems = vec![PeerProblem::WrongKey { link: LinkName("eth0".into()), last_ms: 100 }];
             },
             1,
             "uses a different key on eth0; it counts as alive",
@@ -61,12 +70,17 @@ fn each_picture_has_its_exit_status() {
             "no daemon",
             |s| {
                 s.nodes[1].state = NodeState::Dead;
-                s.nodes[1].named = vec![Named::NoDaemon];
+                s.nodes[1].problems = vec![PeerProblem::NoDaemon];
             },
             1,
             "the host is up, but systoled is not running there",
         ),
-        ("later version", |s| s.nodes[1].named = vec![Named::LaterVersion { version: 2 }], 1, "upgrade this node too"),
+        (
+            "later version",
+            |s| s.nodes[1].problems = vec![PeerProblem::LaterVersion { version: 2 }],
+            1,
+            "upgrade this node too",
+        ),
         ("other files", |s| s.nodes[1].same_configuration = Some(false), 1, "differ"),
         ("medium", |s| s.media[0].open = false, 1, "is not open"),
         ("split brain", |s| s.groups[0].owners.push(NodeName::new("beta").unwrap()), 1, "active on 2 nodes at once"),
@@ -86,7 +100,7 @@ fn each_picture_has_its_exit_status() {
             "not known",
             |s| {
                 s.groups[0].owners.clear();
-                s.groups[0].elsewhere = Some(Elsewhere::Unheard { nodes: vec![NodeName::new("beta").unwrap()] });
+                s.groups[0].elsewhere = Some(UnknownLocation::Unheard { nodes: vec![NodeName::new("beta").unwrap()] });
             },
             2,
             "is not running on any reachable node, and its state on beta is unknown",
@@ -105,20 +119,20 @@ fn each_picture_has_its_exit_status() {
             "cold",
             |s| {
                 (s.groups[0].fitness, s.groups[0].warm) =
-                    (Fitness::Unable, Some(WarmStatus { here: Warmth::Cold, ..cold() }))
+                    (Fitness::Unable, Some(WarmStatus { here: WarmState::Cold, ..cold() }))
             },
             1,
             "is not ready",
         ),
         (
             "waits for a leader",
-            |s| follows(s, Lead::NotHere, None),
+            |s| follows(s, LeaderState::NotHere, None),
             2,
             "it is waiting for a leader, and on this node PAGE answers 503",
         ),
         (
             "cannot ask for it",
-            |s| follows(s, Lead::Unclear, Some("beta")),
+            |s| follows(s, LeaderState::Unclear, Some("beta")),
             1,
             "cannot move to this node, because the leader check is inconclusive: PAGE answers 503",
         ),
@@ -127,15 +141,15 @@ fn each_picture_has_its_exit_status() {
     for (name, change, code, word) in table {
         let mut picture = status_with_ping();
         change(&mut picture);
-        let found = troubles(&picture, 0);
+        let found = problems(&picture, 0);
         assert_eq!(worst(&found), code, "{name}: {found:?}");
         assert!(found.first().map_or("", |t| &t.text).contains(word), "{name}: {found:?}");
     }
-    assert_eq!(worst(&troubles(&status(), 9000)), 1, "an old answer is no proof that all is well");
+    assert_eq!(worst(&problems(&status(), 9000)), 1, "an old answer is no proof that all is well");
 }
 
 /// Makes the group follow a leader other than this node.
-fn follows(status: &mut Status, lead: Lead, owner: Option<&str>) {
+fn follows(status: &mut ClusterStatus, lead: LeaderState, owner: Option<&str>) {
     let group = &mut status.groups[0];
     group.owners = owner.map(|owner| NodeName::new(owner).unwrap()).into_iter().collect();
     (group.here, group.fitness) = (ClaimState::Idle, Fitness::Unable);
@@ -145,32 +159,32 @@ fn follows(status: &mut Status, lead: Lead, owner: Option<&str>) {
 #[test]
 fn a_node_that_does_not_lead_is_well_while_another_one_does() {
     let mut picture = status();
-    follows(&mut picture, Lead::NotHere, Some("beta"));
-    assert_eq!(troubles(&picture, 0), []);
+    follows(&mut picture, LeaderState::NotHere, Some("beta"));
+    assert_eq!(problems(&picture, 0), []);
     let text = page(&picture, 12, &[], None, false);
     assert!(text.contains("  on beta  follows a leader  ") && text.contains("not the leader"), "{text}");
 }
 
 /// Makes an unknown machine answer for the group's address while no reachable node runs the group.
-fn answers(status: &mut Status, serves: Option<bool>) {
+fn answers(status: &mut ClusterStatus, serves: Option<bool>) {
     let (address, by) = ("192.168.1.236".into(), "02:00:00:00:00:01".into());
     status.groups[0].owners.clear();
-    status.groups[0].elsewhere = Some(Elsewhere::Answers { address, by, serves });
+    status.groups[0].elsewhere = Some(UnknownLocation::Answers { address, by, serves });
 }
 
 #[test]
-fn what_another_machine_answers_for_does_not_run_nowhere() {
+fn group_whose_address_answers_is_not_reported_down() {
     let mut picture = status();
     answers(&mut picture, Some(true));
     picture.groups[0].here = ClaimState::Want;
-    let text = page(&picture, 12, &troubles(&picture, 12), None, false);
+    let text = page(&picture, 12, &problems(&picture, 12), None, false);
     assert!(text.contains("\n  IPaddr2::192.168.1.236/24/eth0:0  on another machine  "), "{text}");
     assert!(!text.contains("not running"), "{text}");
 }
 
 /// A warm service that is down on beta and unchecked on this node.
 fn cold() -> WarmStatus {
-    WarmStatus { here: Warmth::Unknown, others: vec![(NodeName::new("beta").unwrap(), false)] }
+    WarmStatus { here: WarmState::Unknown, others: vec![(NodeName::new("beta").unwrap(), false)] }
 }
 
 #[test]
@@ -181,7 +195,7 @@ fn many_groups_with_one_trouble_share_its_sentence_and_stand_first() {
         group.name = Some(format!("g{n}"));
         group.owners.retain(|_| n < 30);
     }
-    let text = page(&picture, 0, &troubles(&picture, 0), None, false);
+    let text = page(&picture, 0, &problems(&picture, 0), None, false);
     assert!(
         text.contains(
             "! g30 (and g31, g32 and 17 more) is not running on any node; for details, run: systole \
@@ -196,36 +210,36 @@ fn the_worst_comes_first() {
     let mut picture = status();
     picture.nodes[1].state = NodeState::Dead;
     picture.groups[0].owners.clear();
-    let found = troubles(&picture, 0);
+    let found = problems(&picture, 0);
     assert!(found[0].text.contains("is not running on any node") && found[1].text.contains("is dead"), "{found:?}");
 }
 
 #[test]
-fn what_may_be_dead_unseen_is_not_called_fine() {
+fn unmonitored_service_is_not_called_fine() {
     let mut seen = seen(&status(), 0);
-    let service = |state| Service { group: seen.status.groups[0].group, service: "shop".into(), state };
+    let service = |state| ServiceFinding { group: seen.status.groups[0].group, service: "shop".into(), state };
     let starts = |unasked| service(ServiceState::Starting { for_ms: 12_000, unasked });
     for (service, verdict, code) in [
         (starts(true), "degraded", 1),
         (starts(false), "everything is fine", 0),
         (service(ServiceState::NotWatched), "not everything is monitored", 0),
     ] {
-        seen.found.findings = vec![Detail::Service(service).into()];
+        seen.found.findings = vec![FindingDetail::Service(service).into()];
         let text = for_people(&seen, false);
-        assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&seen.troubles()) == code, "{text}");
+        assert!(text.contains(&format!(" alpha: {verdict} ")) && worst(&seen.problems()) == code, "{text}");
     }
     seen.found.findings[0].text = "reworded".into();
-    assert!(seen.troubles()[0].is_doubt(), "the verdict must not depend on the wording");
-    assert!(seen.json(&seen.troubles(), None).contains("\"not_watched\": [\n    \"shop\""));
+    assert!(seen.problems()[0].is_unmonitored(), "the verdict must not depend on the wording");
+    assert!(seen.json(&seen.problems(), None).contains("\"not_watched\": [\n    \"shop\""));
 }
 
 #[test]
 fn the_page_of_a_healthy_pair() {
     let mut picture = status();
     picture.groups[0].name = Some("shop".into());
-    picture.groups[0].period = Some(Period { on: Some(picture.node.clone()), for_ms: 7_500_000, exact: false });
+    picture.groups[0].period = Some(UptimePeriod { on: Some(picture.node.clone()), for_ms: 7_500_000, exact: false });
     picture.nodes[1].version = Some("0.2.0".into());
-    let text = page(&picture, 12, &troubles(&picture, 12), None, false);
+    let text = page(&picture, 12, &problems(&picture, 12), None, false);
     let expected = "\
 ● alpha: everything is fine   (updated just now)
 
@@ -252,9 +266,13 @@ Links of this node
 fn how_silence_is_judged_is_on_the_page_and_in_the_json() {
     let mut picture = status();
     picture.nodes[1].silence = Some(SilenceStatus {
-        pulse: Some(PulseStatus { answers: Some(Protocol::Icmp), verdict_ms: Some(1200), worst_gap_ms: 500 }),
+        host_probe: Some(HostProbeStatus {
+            answers: Some(HostProbeProtocol::Icmp),
+            verdict_ms: Some(1200),
+            worst_gap_ms: 500,
+        }),
         verdict_ms: 2565,
-        verdict: Verdict::Early,
+        verdict: TimeoutReason::Early,
         worst_gap_ms: 2050,
         watched_s: 7 * 86_400,
         lost: 12,
@@ -295,14 +313,14 @@ fn ping_nodes_are_on_the_page_and_in_the_json() {
 fn a_status_of_a_version_without_ping_nodes_is_read() {
     let mut value = serde_json::to_value(status()).unwrap();
     assert!(value.as_object_mut().unwrap().remove("pings").is_some());
-    assert_eq!(serde_json::from_value::<Status>(value).unwrap(), status());
+    assert_eq!(serde_json::from_value::<ClusterStatus>(value).unwrap(), status());
 }
 
 #[test]
 fn colour_changes_no_letter_and_the_page_escapes_what_it_shows() {
     let mut picture = status();
     picture.groups[0].why = "evil \x1b[2J".into();
-    let found = troubles(&picture, 0);
+    let found = problems(&picture, 0);
     let coloured = page(&picture, 0, &found, None, true);
     let mut bare = String::new();
     let mut parts = coloured.split('\x1b');
@@ -318,8 +336,8 @@ fn colour_changes_no_letter_and_the_page_escapes_what_it_shows() {
 fn json_holds_verdict_age_and_the_whole_picture() {
     let mut picture = status();
     picture.groups[0].owners.clear();
-    let found = troubles(&picture, 3);
-    let derived = Derived { level: 1, means: "some".into(), missing: "why".into(), now: None };
+    let found = problems(&picture, 3);
+    let derived = LevelDetail { level: 1, means: "some".into(), missing: "why".into(), now: None };
     let value: serde_json::Value = serde_json::from_str(&seen(&picture, 3).json(&found, Some(&derived))).unwrap();
     assert_eq!((&value["verdict"], &value["exit"], &value["age_ms"]), (&"down".into(), &2.into(), &3.into()));
     assert_eq!((&value["level"], &value["level_detail"]["missing"]), (&1.into(), &"why".into()));
@@ -329,18 +347,18 @@ fn json_holds_verdict_age_and_the_whole_picture() {
 }
 
 #[test]
-fn what_frames_prove_is_one_line_of_the_page_and_an_object_of_the_json() {
+fn key_protection_appears_in_text_and_json() {
     let key = |index, method| KeyName { index, method };
-    let (sha1, crc) = (key(2, Method::Sha1), key(1, Method::Crc));
+    let (sha1, crc) = (key(2, AuthMethod::Sha1), key(1, AuthMethod::Crc));
     for (signs, accepted, line, open) in [
         (&sha1, vec![], "    heartbeats are signed with sha1 (key 2)\n", false),
         (&crc, vec![], "  ! crc (key 1) provides no authentication: any host on this network", true),
         (&sha1, vec![crc.clone()], "  ! crc (key 1) is accepted in addition to sha1: any host on this network", true),
     ] {
-        let protection = Protection { signs: signs.clone(), accepted };
+        let protection = KeySummary { signs: signs.clone(), accepted };
         let text = page(&status(), 0, &[], Some(&protection), false);
         assert!(text.contains(line), "{text}");
-        let seen = Seen { protection: Some(protection.clone()), ..seen(&status(), 0) };
+        let seen = StatusReport { protection: Some(protection.clone()), ..seen(&status(), 0) };
         let value: serde_json::Value = serde_json::from_str(&seen.json(&[], None)).unwrap();
         assert_eq!(value["protection"]["signs"]["index"], signs.index);
         assert_eq!(value["protection"]["open"].is_string(), open, "{value}");
@@ -357,7 +375,7 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
         "findings": [{ "about": "the disk", "text": "the disk is full" }],
         "services": [{ "group": 1, "service": "shop", "state": { "degraded": { "why": "slow" } } }],
     });
-    let seen = Seen { found: serde_json::from_value(lists.clone()).unwrap(), ..seen(&status(), 0) };
+    let seen = StatusReport { found: serde_json::from_value(lists.clone()).unwrap(), ..seen(&status(), 0) };
     assert_eq!(json!(seen.found), lists);
     let beginnings = [
         "X also answers for 192.0.2.7, which is active on this node (address conflict for 1 min 5 s, last seen \
@@ -369,7 +387,7 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
         "the disk is full",
         "shop is running but unhealthy: slow",
     ];
-    let troubles = seen.troubles();
+    let troubles = seen.problems();
     for (at, begin) in beginnings.iter().enumerate() {
         assert!(troubles[at].code == 1 && troubles[at].text.starts_with(begin), "{troubles:?}");
     }
@@ -381,7 +399,7 @@ fn without_a_daemon_the_exit_status_is_three_and_the_socket_is_named() {
     let paths = crate::paths::Paths { config_dir: None, state_dir: dir.path().into(), run_dir: dir.path().into() };
     let code = super::run(&StatusArgs { json: false, verbose: false }, &paths);
     assert_eq!(format!("{code:?}"), format!("{:?}", std::process::ExitCode::from(3)));
-    let error = super::Client::of(&paths).ask(super::WithLevel).unwrap_err();
+    let error = super::ControlClient::of(&paths).request(super::StatusWithLevelQuery).unwrap_err();
     let text = error.to_string();
     assert!(
         text.contains(&paths.control().display().to_string()) && text.contains("systoled is not running"),
@@ -390,12 +408,12 @@ fn without_a_daemon_the_exit_status_is_three_and_the_socket_is_named() {
 }
 
 #[test]
-fn an_earlier_program_that_runs_on_after_an_upgrade_is_named_and_nothing_is_amiss() {
+fn outdated_daemon_is_reported_without_degrading() {
     for (version, named) in [(None, "an earlier version of systoled"), (Some("0.0.9"), "version 0.0.9 of systoled")] {
-        let seen = Seen { version: version.map(str::to_owned), ..seen(&status(), 0) };
-        let troubles = seen.troubles();
+        let seen = StatusReport { version: version.map(str::to_owned), ..seen(&status(), 0) };
+        let troubles = seen.problems();
         assert!(troubles.iter().any(|trouble| trouble.text.contains(named)), "{troubles:?}");
         assert_eq!(worst(&troubles), 0);
     }
-    assert!(seen(&status(), 0).troubles().is_empty());
+    assert!(seen(&status(), 0).problems().is_empty());
 }

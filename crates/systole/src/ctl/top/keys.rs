@@ -12,7 +12,7 @@ const REST: Duration = Duration::from_millis(300);
 
 /// The action bound to a key.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Key {
+pub enum KeyAction {
     Quit,
     /// Scroll down by this many lines; 0 for an unbound key.
     Lines(isize),
@@ -20,7 +20,7 @@ pub enum Key {
 }
 
 /// Reads the next key, or returns `None` after the timeout.
-pub fn next(within: Duration) -> Option<Key> {
+pub fn next(within: Duration) -> Option<KeyAction> {
     Some(key(byte(within)?, std::iter::from_fn(|| byte(REST))))
 }
 
@@ -31,7 +31,7 @@ fn byte(within: Duration) -> Option<u8> {
     (ready > 0).then(|| rustix::io::read(&input, &mut byte).map_or(CTRL_D, |_| byte[0]))
 }
 
-fn key(first: u8, mut rest: impl Iterator<Item = u8>) -> Key {
+fn key(first: u8, mut rest: impl Iterator<Item = u8>) -> KeyAction {
     let mut sent = vec![first];
     if first == ESCAPE {
         sent.extend(rest.next().map(|second| if second == b'O' { b'[' } else { second }));
@@ -45,14 +45,14 @@ fn key(first: u8, mut rest: impl Iterator<Item = u8>) -> Key {
         }
     }
     match &sent[..] {
-        [b'q' | b'Q' | CTRL_C | CTRL_D | ESCAPE] => Key::Quit,
-        b"k" | b"\x1b[A" => Key::Lines(-1),
-        b"j" | b"\x1b[B" => Key::Lines(1),
-        b"b" | b"\x1b[5~" => Key::Pages(-1),
-        b" " | b"\x1b[6~" => Key::Pages(1),
-        b"g" | b"\x1b[H" | b"\x1b[1~" => Key::Lines(isize::MIN),
-        b"G" | b"\x1b[F" | b"\x1b[4~" => Key::Lines(isize::MAX),
-        _ => Key::Lines(0),
+        [b'q' | b'Q' | CTRL_C | CTRL_D | ESCAPE] => KeyAction::Quit,
+        b"k" | b"\x1b[A" => KeyAction::Lines(-1),
+        b"j" | b"\x1b[B" => KeyAction::Lines(1),
+        b"b" | b"\x1b[5~" => KeyAction::Pages(-1),
+        b" " | b"\x1b[6~" => KeyAction::Pages(1),
+        b"g" | b"\x1b[H" | b"\x1b[1~" => KeyAction::Lines(isize::MIN),
+        b"G" | b"\x1b[F" | b"\x1b[4~" => KeyAction::Lines(isize::MAX),
+        _ => KeyAction::Lines(0),
     }
 }
 
@@ -61,6 +61,16 @@ fn key(first: u8, mut rest: impl Iterator<Item = u8>) -> Key {
 fn only_an_escape_that_stands_alone_ends() {
     // Down, up in application mode, page down, F2, Ctrl-left, escape.
     let mut typed = "\x1b[B\x1bOA\x1b[6~\x1bOQ\x1b[1;5D\x1b".bytes();
-    let keys: Vec<Key> = std::iter::from_fn(|| Some(key(typed.next()?, &mut typed))).collect();
-    assert_eq!(keys, [Key::Lines(1), Key::Lines(-1), Key::Pages(1), Key::Lines(0), Key::Lines(0), Key::Quit]);
+    let keys: Vec<KeyAction> = std::iter::from_fn(|| Some(key(typed.next()?, &mut typed))).collect();
+    assert_eq!(
+        keys,
+        [
+            KeyAction::Lines(1),
+            KeyAction::Lines(-1),
+            KeyAction::Pages(1),
+            KeyAction::Lines(0),
+            KeyAction::Lines(0),
+            KeyAction::Quit
+        ]
+    );
 }

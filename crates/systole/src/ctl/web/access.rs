@@ -14,7 +14,7 @@ const NAME: &str = "systole";
 
 /// The access policy of the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Access {
+pub enum AccessPolicy {
     /// Loopback only. The Host header must be an IP address, localhost or one of these names.
     Local(Vec<String>),
     Token(String),
@@ -22,7 +22,7 @@ pub enum Access {
 
 /// The access decision for one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AccessDecision {
     Welcome,
     /// The URL has the right token. Set this cookie and redirect to the URL without it.
     Remember(String),
@@ -31,15 +31,15 @@ pub enum Verdict {
     Refused(&'static str),
 }
 
-impl Access {
+impl AccessPolicy {
     /// Selects the policy for these listen addresses, and reads the token file if there is one.
     ///
     /// # Errors
     /// Fails if a token is required but missing, unreadable or invalid.
-    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> anyhow::Result<Access> {
+    pub fn of(places: &[SocketAddr], file: Option<&Path>, names: &[String]) -> anyhow::Result<AccessPolicy> {
         let Some(file) = file else {
             let Some(listen) = places.iter().find(|place| !place.ip().is_loopback()) else {
-                return Ok(Access::Local(names.to_vec()));
+                return Ok(AccessPolicy::Local(names.to_vec()));
             };
             return Err(anyhow!(
                 "{listen} is reachable from other machines, so an access token is required. Generate one \
@@ -59,17 +59,17 @@ impl Access {
                  rand -hex 16)"
             )));
         }
-        Ok(Access::Token(word.to_owned()))
+        Ok(AccessPolicy::Token(word.to_owned()))
     }
 
     /// Decides whether a request may be served.
-    pub fn judge(&self, uri: &Uri, headers: &HeaderMap) -> Verdict {
+    pub fn judge(&self, uri: &Uri, headers: &HeaderMap) -> AccessDecision {
         let word = match self {
-            Access::Token(word) => word,
-            Access::Local(names) if is_this_machine(headers, names) => return Verdict::Welcome,
+            AccessPolicy::Token(word) => word,
+            AccessPolicy::Local(names) if is_this_machine(headers, names) => return AccessDecision::Welcome,
             // Otherwise another website could read the status through DNS rebinding.
-            Access::Local(_) => {
-                return Verdict::Refused(
+            AccessPolicy::Local(_) => {
+                return AccessDecision::Refused(
                     "unknown Host header: configure your proxy to send Host: localhost, or allow the name with: \
                      systole web --host NAME",
                 );
@@ -77,28 +77,28 @@ impl Access {
         };
         // The token form needs the stylesheet.
         if uri.path() == "/page.css" {
-            return Verdict::Welcome;
+            return AccessDecision::Welcome;
         }
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let bearer = text(AUTHORIZATION).strip_prefix("Bearer ").unwrap_or_default();
         let mut cookies = text(COOKIE).split(';').filter_map(|pair| pair.trim().split_once('='));
         let cookie = cookies.find_map(|(name, value)| (name == NAME).then_some(value)).unwrap_or_default();
         if same(bearer, word) || same(cookie, word) {
-            return Verdict::Welcome;
+            return AccessDecision::Welcome;
         }
         let mut asked = uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
         // A form escapes the tilde, and encodes spaces pasted around the token as plus signs.
         let typed = |value: &str| value.trim_matches('+').replace("%7E", "~");
         match asked.find_map(|(name, value)| (name == "token").then_some(value)).map(typed).as_deref() {
             // Do not redirect programs: they send the token every time, and some treat a redirect as success.
-            Some(value) if same(value, word) && uri.path() != "/" => Verdict::Welcome,
+            Some(value) if same(value, word) && uri.path() != "/" => AccessDecision::Welcome,
             Some(value) if same(value, word) => {
                 // SameSite=Strict would omit the cookie when following a link from a chat. Lax is safe, because the
                 // server is read-only.
-                Verdict::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
+                AccessDecision::Remember(format!("{NAME}={word}; Path=/; HttpOnly; SameSite=Lax; Max-Age=31536000"))
             }
-            _ if uri.path() == "/" => Verdict::Ask,
-            _ => Verdict::Refused(
+            _ if uri.path() == "/" => AccessDecision::Ask,
+            _ => AccessDecision::Refused(
                 "an access token is required: append ?token=TOKEN to the URL, or send Authorization: Bearer TOKEN",
             ),
         }
@@ -129,7 +129,9 @@ fn a_token_is_read_however_its_file_was_saved() -> std::io::Result<()> {
     let text = format!("\u{feff}{token}\r\n");
     for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
         std::fs::write(&file, bytes)?;
-        assert!(matches!(Access::of(&[], Some(file.path()), &[]), Ok(Access::Token(read)) if read == token));
+        assert!(
+            matches!(AccessPolicy::of(&[], Some(file.path()), &[]), Ok(AccessPolicy::Token(read)) if read == token)
+        );
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Routes HTTP requests: the page and its assets, `/view.json`, `/status.json`, `/events`, `/metrics` and `/owner`.
 
-use super::access::Verdict;
-use super::server::Server;
+use super::access::AccessDecision;
+use super::server::WebServer;
 use super::{metrics, picture};
-use crate::ctl::status::Seen;
-use crate::protocol::meant;
+use crate::ctl::status::StatusReport;
+use crate::protocol::resolve_group;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::{Method, Request, Response, StatusCode, header};
 use std::convert::Infallible;
@@ -16,7 +16,7 @@ use systole_core::ClaimState;
 use tokio::sync::mpsc;
 
 /// The keep-alive interval of event streams, because proxies close idle connections.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const HTML: &str = "text/html; charset=utf-8";
 const TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
@@ -25,45 +25,45 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 
 /// An HTTP response.
-pub type Reply = Response<Content>;
+pub type HttpResponse = Response<ResponseBody>;
 
 /// A response body: complete, or a stream of events.
 #[derive(Debug)]
-pub enum Content {
+pub enum ResponseBody {
     Whole(Option<Bytes>),
     Events(mpsc::Receiver<Bytes>),
 }
 
-impl Body for Content {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = Infallible;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let next = match self.get_mut() {
-            Content::Whole(text) => text.take(),
-            Content::Events(events) => ready!(events.poll_recv(context)),
+            ResponseBody::Whole(text) => text.take(),
+            ResponseBody::Events(events) => ready!(events.poll_recv(context)),
         };
         Poll::Ready(next.map(|bytes| Ok(Frame::data(bytes))))
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(self, Content::Whole(None))
+        matches!(self, ResponseBody::Whole(None))
     }
 
     fn size_hint(&self) -> SizeHint {
         match self {
-            Content::Whole(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
-            Content::Events(_) => SizeHint::default(),
+            ResponseBody::Whole(text) => SizeHint::with_exact(text.as_ref().map_or(0, |text| text.len() as u64)),
+            ResponseBody::Events(_) => SizeHint::default(),
         }
     }
 }
 
 /// Handles one request.
-pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
+pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpResponse {
     let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
     match server.access.judge(request.uri(), request.headers()) {
-        Verdict::Welcome => {}
-        Verdict::Remember(cookie) => {
+        AccessDecision::Welcome => {}
+        AccessDecision::Remember(cookie) => {
             let mut reply = text(StatusCode::SEE_OTHER, TEXT, "");
             reply.headers_mut().insert(header::LOCATION, header::HeaderValue::from_static("./"));
             if let Ok(cookie) = cookie.parse() {
@@ -71,8 +71,8 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
             }
             return reply;
         }
-        Verdict::Ask => return text(StatusCode::FORBIDDEN, HTML, include_str!("page/token.html")),
-        Verdict::Refused(why) => return text(StatusCode::FORBIDDEN, TEXT, format!("{why}\n")),
+        AccessDecision::Ask => return text(StatusCode::FORBIDDEN, HTML, include_str!("page/token.html")),
+        AccessDecision::Refused(why) => return text(StatusCode::FORBIDDEN, TEXT, format!("{why}\n")),
     }
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         return text(
@@ -87,16 +87,22 @@ pub async fn answer<B>(server: &Arc<Server>, request: &Request<B>) -> Reply {
         "/page.js" => text(StatusCode::OK, "text/javascript", include_str!("page/page.js")),
         "/view.json" => text(StatusCode::OK, JSON, server.view().await),
         "/events" => events(server),
-        "/status.json" => asked(server, JSON, |seen| (StatusCode::OK, picture::object(seen).to_string() + "\n")).await,
-        "/metrics" => asked(server, metrics::TYPE, |seen| (StatusCode::OK, metrics::text(seen))).await,
-        "/owner" => asked(server, TEXT, |seen| owner(seen, query)).await,
+        "/status.json" => {
+            with_status(server, JSON, |seen| (StatusCode::OK, picture::object(seen).to_string() + "\n")).await
+        }
+        "/metrics" => with_status(server, metrics::TYPE, |seen| (StatusCode::OK, metrics::text(seen))).await,
+        "/owner" => with_status(server, TEXT, |seen| owner(seen, query)).await,
         _ => text(StatusCode::NOT_FOUND, TEXT, "not found; available paths: / /status.json /events /metrics /owner\n"),
     }
 }
 
 /// Builds a response from the current status. Returns 503 rather than stale data.
-async fn asked(server: &Arc<Server>, kind: &'static str, make: impl FnOnce(&Seen) -> (StatusCode, String)) -> Reply {
-    match server.ask().await {
+async fn with_status(
+    server: &Arc<WebServer>,
+    kind: &'static str,
+    make: impl FnOnce(&StatusReport) -> (StatusCode, String),
+) -> HttpResponse {
+    match server.fetch_status().await {
         Ok(seen) => {
             let (status, said) = make(&seen);
             text(status, kind, said)
@@ -106,10 +112,10 @@ async fn asked(server: &Arc<Server>, kind: &'static str, make: impl FnOnce(&Seen
 }
 
 /// Returns 200 if this node runs the named group or, without a name, any group.
-fn owner(seen: &Seen, query: &str) -> (StatusCode, String) {
+fn owner(seen: &StatusReport, query: &str) -> (StatusCode, String) {
     let keys: Vec<&str> = seen.status.groups.iter().map(|group| group.key.as_str()).collect();
     let named = query.split('&').find_map(|pair| pair.strip_prefix("group=")).map(unescaped);
-    let wanted = named.map(|word| meant(&word, &keys, &seen.called));
+    let wanted = named.map(|word| resolve_group(&word, &keys, &seen.group_aliases));
     let mut groups = seen.status.groups.iter().filter(|group| wanted.as_ref().is_none_or(|name| *name == group.key));
     let runs = |group: &systole_core::status::GroupStatus| group.here == ClaimState::Running;
     let node = &seen.status.node;
@@ -146,12 +152,12 @@ fn unescaped(text: &str) -> String {
 }
 
 /// Streams the whole status whenever it changes.
-fn events(server: &Server) -> Reply {
+fn events(server: &WebServer) -> HttpResponse {
     let (sender, receiver) = mpsc::channel(1);
     let (mut pictures, turns) = (server.pictures(), Arc::clone(&server.turns));
     tokio::spawn(async move {
         loop {
-            let news = tokio::time::timeout(SIGN_OF_LIFE, pictures.changed()).await;
+            let news = tokio::time::timeout(KEEP_ALIVE, pictures.changed()).await;
             turns.next().await;
             let event = match news {
                 Ok(Err(_)) => return,
@@ -162,20 +168,20 @@ fn events(server: &Server) -> Reply {
                 Err(_) => ":\n\n".to_owned(),
             };
             // Drop a client that has disconnected or stopped reading.
-            let sent = tokio::time::timeout(SIGN_OF_LIFE, sender.send(event.into()));
+            let sent = tokio::time::timeout(KEEP_ALIVE, sender.send(event.into()));
             if !matches!(sent.await, Ok(Ok(()))) {
                 return;
             }
         }
     });
-    reply(StatusCode::OK, "text/event-stream", Content::Events(receiver))
+    reply(StatusCode::OK, "text/event-stream", ResponseBody::Events(receiver))
 }
 
-fn text(status: StatusCode, kind: &'static str, said: impl Into<Bytes>) -> Reply {
-    reply(status, kind, Content::Whole(Some(said.into())))
+fn text(status: StatusCode, kind: &'static str, said: impl Into<Bytes>) -> HttpResponse {
+    reply(status, kind, ResponseBody::Whole(Some(said.into())))
 }
 
-fn reply(status: StatusCode, kind: &'static str, content: Content) -> Reply {
+fn reply(status: StatusCode, kind: &'static str, content: ResponseBody) -> HttpResponse {
     let mut reply = Response::new(content);
     *reply.status_mut() = status;
     for (name, value) in [

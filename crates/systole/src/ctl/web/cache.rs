@@ -1,10 +1,10 @@
 //! Caches the view for all open pages, so that the load on the daemon and its peer does not grow with their number.
 
-use super::others::{self, Other};
+use super::others::{self, NodePageLink};
 use super::{picture, view};
-use crate::ctl::client::{Client, History};
-use crate::ctl::history::Stories;
-use crate::ctl::status::Seen;
+use crate::ctl::client::{ControlClient, History};
+use crate::ctl::history::NodeHistories;
+use crate::ctl::status::StatusReport;
 use crate::paths::Paths;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
@@ -23,13 +23,13 @@ const GRACE: Duration = Duration::from_millis(50);
 
 /// The latest view, and the slow data that it is built from.
 #[derive(Debug, Default)]
-pub struct Cache {
+pub struct ViewCache {
     view: Option<(Instant, Bytes)>,
-    stories: Slow<Stories>,
-    others: Slow<Vec<Other>>,
+    stories: BackgroundValue<NodeHistories>,
+    others: BackgroundValue<Vec<NodePageLink>>,
 }
 
-impl Cache {
+impl ViewCache {
     /// Returns the cached view if it is recent enough.
     pub fn fresh(&self) -> Option<Bytes> {
         self.view.as_ref().filter(|(made, _)| made.elapsed() < FRESH).map(|(_, view)| view.clone())
@@ -38,21 +38,21 @@ impl Cache {
     /// Builds and caches the view for a new status.
     pub async fn renew(
         &mut self,
-        seen: Result<Seen, picture::StatusError>,
+        seen: Result<StatusReport, picture::StatusError>,
         paths: &Paths,
         places: &[SocketAddr],
     ) -> Bytes {
         let view = match seen {
             Ok(seen) => {
                 let (paths, places, copy) = (paths.clone(), places.to_vec(), seen.clone());
-                let state = picture::lasting(&picture::object(&seen));
-                self.stories.renew(state, move || Client::of(&paths).ask(History).unwrap_or_default()).await;
+                let state = picture::without_ages(&picture::object(&seen));
+                self.stories.renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default()).await;
                 self.others.renew(Value::Null, move || others::find(&places, &copy)).await;
                 view::of(&seen, &self.stories.value)
             }
             Err(why) => view::without_daemon(why.to_string()),
         };
-        let view = Bytes::from(json!(view::View { others: self.others.value.clone(), ..view }).to_string());
+        let view = Bytes::from(json!(view::PageView { others: self.others.value.clone(), ..view }).to_string());
         self.view = Some((Instant::now(), view.clone()));
         view
     }
@@ -60,14 +60,14 @@ impl Cache {
 
 /// A value that is fetched in the background.
 #[derive(Debug, Default)]
-struct Slow<T> {
+struct BackgroundValue<T> {
     value: T,
     /// The time of the last fetch, and the cluster state at that time.
     asked: Option<(Instant, Value)>,
     fetching: Option<JoinHandle<T>>,
 }
 
-impl<T: Default + Send + 'static> Slow<T> {
+impl<T: Default + Send + 'static> BackgroundValue<T> {
     async fn renew(&mut self, state: Value, fetch: impl FnOnce() -> T + Send + 'static) {
         let due = |(at, then): &(Instant, Value)| at.elapsed() >= if *then == state { LATEST } else { SOONEST };
         if self.fetching.is_none() && self.asked.as_ref().is_none_or(due) {

@@ -1,25 +1,25 @@
 //! Renders the current status as Prometheus metrics. See packaging/monitoring for the alert rules.
 
-use crate::ctl::status::Seen;
-use crate::protocol::{Rival, Tally};
-use crate::verdict::stands::{Stands, stands};
+use crate::ctl::status::StatusReport;
+use crate::protocol::{AddressConflict, GroupCounters};
+use crate::verdict::stands::{GroupAvailability, availability};
 use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, NodeState, Rule, Status};
+use systole_core::{ClaimState, ClusterStatus, NodeState, QuorumRule};
 
 /// The content type of the Prometheus text format.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Renders all metrics.
-pub fn text(seen: &Seen) -> String {
-    let mut page = Page::default();
+pub fn text(seen: &StatusReport) -> String {
+    let mut page = MetricsWriter::default();
     page.gauge("systole_build_info", "The version of this program, always 1", [(vec![("version", crate::VERSION)], 1)]);
     page.gauge(
         "systole_status",
         "The exit status of systole status: 0 fine, 1 degraded, 2 a group is down",
-        [(vec![], worst(&seen.troubles()))],
+        [(vec![], worst(&seen.problems()))],
     );
     groups(&mut page, seen);
     durations(&mut page, &seen.status);
@@ -35,8 +35,8 @@ pub fn text(seen: &Seen) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let end = seen.status.maintenance.iter().map(|maintenance| (vec![], (now + seconds(maintenance.left_ms)).round()));
     page.gauge("systole_maintenance_end_timestamp_seconds", "The time when maintenance ends and failover resumes", end);
-    let address = |rival: &Rival| Some((rival.address?.to_string(), u8::from(!rival.unanswered)));
-    let rivals: Vec<(String, u8)> = seen.found.by_kind().rivals.iter().filter_map(address).collect();
+    let address = |rival: &AddressConflict| Some((rival.address?.to_string(), u8::from(!rival.unanswered)));
+    let rivals: Vec<(String, u8)> = seen.found.by_kind().address_conflicts.iter().filter_map(address).collect();
     page.gauge(
         "systole_address_rival",
         "1 for each service address on this node that another machine also answers for",
@@ -48,7 +48,7 @@ pub fn text(seen: &Seen) -> String {
     page.text
 }
 
-fn findings(page: &mut Page, seen: &Seen) {
+fn findings(page: &mut MetricsWriter, seen: &StatusReport) {
     // Prometheus refuses two samples with the same labels.
     let mut all = std::collections::BTreeMap::<String, u8>::new();
     for finding in &seen.found.findings {
@@ -58,7 +58,7 @@ fn findings(page: &mut Page, seen: &Seen) {
     page.gauge("systole_finding", "A problem found on this node: 1 needs attention, 0 is informational", all);
 }
 
-fn fences(page: &mut Page, seen: &Seen) {
+fn fences(page: &mut MetricsWriter, seen: &StatusReport) {
     let numbers: Vec<String> = seen.fences.iter().map(|one| one.number.to_string()).collect();
     let ages = seen.fences.iter().zip(&numbers).map(|(one, number)| {
         let age = one.tested_ms.map_or_else(|| "+Inf".to_owned(), |age| seconds(age).to_string());
@@ -67,7 +67,7 @@ fn fences(page: &mut Page, seen: &Seen) {
     page.gauge("systole_fence_test_age_seconds", "Time since the last successful check of this fence device", ages);
 }
 
-fn safeguards(page: &mut Page, seen: &Seen) {
+fn safeguards(page: &mut MetricsWriter, seen: &StatusReport) {
     let all = seen.status.safeguards.iter().map(|check| {
         (vec![("kind", check.safeguard.as_str()), ("subject", check.subject.as_str())], u8::from(check.is_healthy()))
     });
@@ -78,14 +78,14 @@ fn safeguards(page: &mut Page, seen: &Seen) {
     );
 }
 
-fn groups(page: &mut Page, seen: &Seen) {
+fn groups(page: &mut MetricsWriter, seen: &StatusReport) {
     let groups = || seen.status.groups.iter().map(|group| (vec![("group", group.key.as_str())], group));
     page.gauge(
         "systole_group_held",
         "1 while this node runs the group",
         groups().map(|(labels, group)| (labels, u8::from(group.here == ClaimState::Running))),
     );
-    let copies = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.copy.as_ref()?.complete))));
+    let copies = groups().filter_map(|(labels, group)| Some((labels, u8::from(group.replica.as_ref()?.complete))));
     page.gauge("systole_group_copy_complete", "1 while the replica of the group has every committed write", copies);
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
     let blind =
@@ -101,7 +101,7 @@ fn groups(page: &mut Page, seen: &Seen) {
 
 /// Adds the metrics that the alert rules use. Unlike states, durations can be compared across scrapes at different
 /// times.
-fn durations(page: &mut Page, status: &Status) {
+fn durations(page: &mut MetricsWriter, status: &ClusterStatus) {
     let nodes = status.nodes.iter().filter(|node| node.state != NodeState::Ping);
     let mut names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
     names.sort_unstable();
@@ -121,7 +121,7 @@ fn durations(page: &mut Page, status: &Status) {
     let down = |group: &GroupStatus| match &group.period {
         Some(period) if period.on.is_none() => period.for_ms,
         // An older daemon only reports the age of the group's local state.
-        None if stands(group, &status.node) == Stands::Down => group.since_ms,
+        None if availability(group, &status.node) == GroupAvailability::Down => group.since_ms,
         _ => 0,
     };
     page.gauge("systole_group_down_seconds", "How long the group has been down, as seen from this node", each(&down));
@@ -129,7 +129,7 @@ fn durations(page: &mut Page, status: &Status) {
     page.gauge("systole_group_held_seconds", "How long this node has run the group without a break", each(&held));
 }
 
-fn peers(page: &mut Page, seen: &Seen) {
+fn peers(page: &mut MetricsWriter, seen: &StatusReport) {
     let nodes = seen.status.nodes.iter().filter(|node| !node.me && node.state != NodeState::Ping);
     let peers = || nodes.clone().map(|node| (vec![("node", node.name.as_str())], node));
     page.gauge(
@@ -148,7 +148,7 @@ fn peers(page: &mut Page, seen: &Seen) {
         "The longest gap between heartbeats of the running peer in the last seven days",
         peers().filter_map(|(labels, node)| Some((labels, seconds(node.silence.as_ref()?.worst_gap_ms)))),
     );
-    let counts = seen.status.voices.iter().map(|voices| (Vec::new(), u8::from(voices.rule == Rule::Majority)));
+    let counts = seen.status.quorum.iter().map(|voices| (Vec::new(), u8::from(voices.rule == QuorumRule::Majority)));
     page.gauge(
         "systole_third_voice_counts",
         "1 while the quorum is active; absent without a witness or third node",
@@ -162,9 +162,10 @@ fn peers(page: &mut Page, seen: &Seen) {
 }
 
 /// Adds the counters, which are reset when the machine boots.
-fn tallies(page: &mut Page, seen: &Seen) {
+fn tallies(page: &mut MetricsWriter, seen: &StatusReport) {
     let key = |id| seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str());
-    let known: Vec<(&str, &Tally)> = seen.decisions.iter().filter_map(|of| Some((key(of.group)?, &of.tally))).collect();
+    let known: Vec<(&str, &GroupCounters)> =
+        seen.decisions.iter().filter_map(|of| Some((key(of.group)?, &of.tally))).collect();
     page.kind("systole_takeovers_total", "counter", "Takeovers of the group by this node, by reason");
     for (group, tally) in &known {
         for (ground, count) in &tally.takeovers {
@@ -200,11 +201,11 @@ fn seconds(ms: u64) -> f64 {
 }
 
 #[derive(Default)]
-struct Page {
+struct MetricsWriter {
     text: String,
 }
 
-impl Page {
+impl MetricsWriter {
     fn kind(&mut self, name: &str, kind: &str, help: &str) {
         let _ = writeln!(self.text, "# HELP {name} {help}.\n# TYPE {name} {kind}");
     }

@@ -1,6 +1,6 @@
 //! Finds the URL of each node's status page. The browser offers them when its own node or the service address is down.
 
-use crate::ctl::status::Seen;
+use crate::ctl::status::StatusReport;
 use crate::media::resolve::addresses;
 use serde::Serialize;
 use std::net::SocketAddr;
@@ -8,16 +8,16 @@ use systole_core::NodeState;
 
 /// A link to the status page of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Other {
+pub struct NodePageLink {
     pub name: String,
     pub url: String,
 }
 
 /// Returns the URLs, assuming that all nodes listen on the same `places`. May block on DNS.
-pub fn find(places: &[SocketAddr], seen: &Seen) -> Vec<Other> {
+pub fn find(places: &[SocketAddr], seen: &StatusReport) -> Vec<NodePageLink> {
     let nodes = seen.status.nodes.iter().filter(|node| node.state != NodeState::Ping);
     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
-    let moves = |place: &SocketAddr| seen.called.contains_key(&place.ip().to_string());
+    let moves = |place: &SocketAddr| seen.group_aliases.contains_key(&place.ip().to_string());
     let places: Vec<SocketAddr> = places.iter().copied().filter(|place| !moves(place)).collect();
     let resolve =
         |name: &str, port| addresses(name).into_iter().find(|ip| !ip.is_loopback()).map(|ip| SocketAddr::new(ip, port));
@@ -34,8 +34,12 @@ fn source(to: SocketAddr) -> Option<SocketAddr> {
     Some((socket.local_addr().ok()?.ip(), to.port()).into())
 }
 
-fn choose(places: &[SocketAddr], names: &[&str], resolve: impl Fn(&str, u16) -> Option<SocketAddr>) -> Vec<Other> {
-    let other = |name: &str, at: String| Other { name: name.to_owned(), url: format!("http://{at}/") };
+fn choose(
+    places: &[SocketAddr],
+    names: &[&str],
+    resolve: impl Fn(&str, u16) -> Option<SocketAddr>,
+) -> Vec<NodePageLink> {
+    let other = |name: &str, at: String| NodePageLink { name: name.to_owned(), url: format!("http://{at}/") };
     if let Some(port) = places.iter().find(|place| place.ip().is_unspecified()).map(SocketAddr::port) {
         // Prefer an address, because the name may exist only in the nodes' /etc/hosts.
         let at = |name| resolve(name, port).map_or_else(|| format!("{name}:{port}"), |at| at.to_string());

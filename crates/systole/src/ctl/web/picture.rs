@@ -1,9 +1,9 @@
 //! Fetches a snapshot of the daemon's status and renders it as JSON, with the latest events.
 
-use crate::ctl::client::{Client, ClientError, Explain};
-use crate::ctl::status::Seen;
+use crate::ctl::client::{ClientError, ControlClient, ExplainQuery};
+use crate::ctl::status::StatusReport;
 use crate::paths::Paths;
-use crate::protocol::decision::{OfGroup, Record};
+use crate::protocol::decision::{DecisionRecord, GroupDecisions};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -16,11 +16,11 @@ const EVENTS: usize = 10;
 
 /// A decision about a group on this node.
 #[derive(Debug, Serialize)]
-struct Event<'a> {
+struct DecisionEvent<'a> {
     at_ms: u64,
     group: &'a str,
     #[serde(flatten)]
-    what: &'a Record,
+    what: &'a DecisionRecord,
 }
 
 /// The reason why no current status is available.
@@ -40,18 +40,18 @@ pub enum StatusError {
 ///
 /// # Errors
 /// Fails if the daemon does not respond, or only has a stale status.
-pub fn ask(paths: &Paths) -> Result<Seen, StatusError> {
-    match Client::of(paths).within(WITHIN).ask(Explain { level: true }) {
+pub fn fetch(paths: &Paths) -> Result<StatusReport, StatusError> {
+    match ControlClient::of(paths).within(WITHIN).request(ExplainQuery { level: true }) {
         Ok(seen) if seen.age_ms == 0 => Ok(seen),
         Ok(_) => Err(StatusError::Stale),
-        Err(ClientError::Late { .. }) => Err(StatusError::Timeout),
+        Err(ClientError::Timeout { .. }) => Err(StatusError::Timeout),
         Err(error) => Err(StatusError::Client(error)),
     }
 }
 
 /// Returns the output of `systole status --json`, extended with the latest events.
-pub fn object(seen: &Seen) -> Value {
-    let troubles = seen.troubles();
+pub fn object(seen: &StatusReport) -> Value {
+    let troubles = seen.problems();
     let mut object = json!(seen.object(&troubles, None));
     object["events"] = json!(events(&seen.decisions, |id| {
         seen.status.groups.iter().find(|group| group.group == id).map(|group| group.key.as_str())
@@ -65,30 +65,30 @@ pub fn object(seen: &Seen) -> Value {
 }
 
 /// Returns the latest decisions, newest first.
-fn events<'a>(decisions: &'a [OfGroup], key: impl Fn(GroupId) -> Option<&'a str>) -> Vec<Event<'a>> {
-    let of = |of: &'a OfGroup| {
+fn events<'a>(decisions: &'a [GroupDecisions], key: impl Fn(GroupId) -> Option<&'a str>) -> Vec<DecisionEvent<'a>> {
+    let of = |of: &'a GroupDecisions| {
         let group = key(of.group)?;
-        Some(of.records.iter().map(move |what| Event { at_ms: what.at_ms, group, what }))
+        Some(of.records.iter().map(move |what| DecisionEvent { at_ms: what.at_ms, group, what }))
     };
-    let mut all: Vec<Event> = decisions.iter().filter_map(of).flatten().collect();
+    let mut all: Vec<DecisionEvent> = decisions.iter().filter_map(of).flatten().collect();
     all.sort_by_key(|event| std::cmp::Reverse(event.at_ms));
     all.truncate(EVENTS);
     all
 }
 
 /// Strips ages and other constantly changing values, so that snapshots can be compared.
-pub fn lasting(picture: &Value) -> Value {
+pub fn without_ages(picture: &Value) -> Value {
     match picture {
         Value::Object(fields) => {
             let moving = |key: &str| (key.ends_with("_ms") && key != "at_ms") || matches!(key, "watched_s" | "silence");
             // These messages contain durations.
             let still = |(key, value): (&String, &Value)| match &**key {
                 "troubles" => (key.clone(), Value::from(value.to_string().replace(|c: char| c.is_ascii_digit(), ""))),
-                _ => (key.clone(), lasting(value)),
+                _ => (key.clone(), without_ages(value)),
             };
             fields.iter().filter(|(key, _)| !moving(key)).map(still).collect()
         }
-        Value::Array(all) => all.iter().map(lasting).collect(),
+        Value::Array(all) => all.iter().map(without_ages).collect(),
         other => other.clone(),
     }
 }

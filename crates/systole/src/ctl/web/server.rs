@@ -1,10 +1,10 @@
 //! The server of `systole web`: accepts connections, queries the daemon, and feeds the event streams.
 
-use super::access::Access;
-use super::answer::{self, Reply};
-use super::cache::Cache;
+use super::access::AccessPolicy;
+use super::answer::{self, HttpResponse};
+use super::cache::ViewCache;
 use super::picture::{self, StatusError};
-use crate::ctl::status::Seen;
+use crate::ctl::status::StatusReport;
 use crate::paths::Paths;
 use anyhow::Context;
 use hyper::body::Bytes;
@@ -26,38 +26,38 @@ use tokio::task::JoinSet;
 /// The limit on open connections. Further clients wait.
 const CONNECTIONS: usize = 1024;
 /// The limit on concurrent requests to the daemon, which accepts 64 connections from all its clients together.
-const QUESTIONS: usize = 4;
+const DAEMON_REQUESTS: usize = 4;
 /// A client that does not finish its request in this time is dropped.
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The polling interval while an event stream is open.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// An event stream receives a snapshot at least this often.
-const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
+const MAX_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay between sending an update to one stream and to the next.
-const APART: Duration = Duration::from_millis(1);
+const STREAM_SPACING: Duration = Duration::from_millis(1);
 
 /// The state shared by all connections.
 #[derive(Debug)]
-pub struct Server {
-    pub access: Access,
+pub struct WebServer {
+    pub access: AccessPolicy,
     paths: Paths,
     places: Vec<SocketAddr>,
-    cache: Mutex<Cache>,
+    cache: Mutex<ViewCache>,
     questions: Semaphore,
     /// The latest snapshot for event streams; empty until the first poll.
     pictures: watch::Sender<Arc<str>>,
-    pub turns: Arc<Turns>,
+    pub turns: Arc<StreamPacer>,
 }
 
 /// Spaces out writes to event streams. Hundreds of writes at once could delay this node's heartbeats in the kernel.
 #[derive(Debug, Default)]
-pub struct Turns(Mutex<()>);
+pub struct StreamPacer(Mutex<()>);
 
-impl Turns {
+impl StreamPacer {
     /// Waits for the next time slot.
     pub async fn next(&self) {
         let _mine = self.0.lock().await;
-        tokio::time::sleep(APART).await;
+        tokio::time::sleep(STREAM_SPACING).await;
     }
 }
 
@@ -66,7 +66,7 @@ impl Turns {
 ///
 /// # Errors
 /// Fails if an address cannot be bound.
-pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) -> anyhow::Result<()> {
+pub fn run(places: &[SocketAddr], anywhere: bool, access: AccessPolicy, paths: Paths) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime?.block_on(async {
         let mut listeners = Vec::new();
@@ -78,7 +78,7 @@ pub fn run(places: &[SocketAddr], anywhere: bool, access: Access, paths: Paths) 
         }
         let mut terminate = signal(SignalKind::terminate())?;
         tokio::select! {
-            () = serve_on(listeners, Server::new(access, paths, places)) => {}
+            () = serve_on(listeners, WebServer::new(access, paths, places)) => {}
             _ = terminate.recv() => {}
             _ = tokio::signal::ctrl_c() => {}
         }
@@ -99,7 +99,7 @@ fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {
 }
 
 /// Serves these sockets and polls the daemon until the future is dropped.
-pub async fn serve_on(listeners: Vec<TcpListener>, server: Server) {
+pub async fn serve_on(listeners: Vec<TcpListener>, server: WebServer) {
     let (server, places) = (Arc::new(server), Arc::new(Semaphore::new(CONNECTIONS)));
     let mut all = JoinSet::new();
     for listener in listeners {
@@ -108,7 +108,7 @@ pub async fn serve_on(listeners: Vec<TcpListener>, server: Server) {
     server.watch().await;
 }
 
-async fn accept(listener: TcpListener, server: Arc<Server>, places: Arc<Semaphore>) {
+async fn accept(listener: TcpListener, server: Arc<WebServer>, places: Arc<Semaphore>) {
     loop {
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         match listener.accept().await {
@@ -125,22 +125,22 @@ async fn accept(listener: TcpListener, server: Arc<Server>, places: Arc<Semaphor
     }
 }
 
-async fn serve(stream: TcpStream, server: Arc<Server>) {
+async fn serve(stream: TcpStream, server: Arc<WebServer>) {
     let answering = service_fn(move |request| {
         let server = Arc::clone(&server);
-        async move { Ok::<Reply, Infallible>(answer::answer(&server, &request).await) }
+        async move { Ok::<HttpResponse, Infallible>(answer::answer(&server, &request).await) }
     });
     let mut connection = http1::Builder::new();
-    connection.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(16 * 1024);
+    connection.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).max_buf_size(16 * 1024);
     // A connection error only affects that client.
     drop(connection.serve_connection(TokioIo::new(stream), answering).await);
 }
 
-impl Server {
+impl WebServer {
     /// Creates the shared state of a server that listens on `places`.
-    pub fn new(access: Access, paths: Paths, places: &[SocketAddr]) -> Server {
-        let (questions, pictures) = (Semaphore::new(QUESTIONS), watch::Sender::new("".into()));
-        Server {
+    pub fn new(access: AccessPolicy, paths: Paths, places: &[SocketAddr]) -> WebServer {
+        let (questions, pictures) = (Semaphore::new(DAEMON_REQUESTS), watch::Sender::new("".into()));
+        WebServer {
             access,
             paths,
             places: places.to_vec(),
@@ -155,15 +155,15 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the daemon does not respond in time.
-    pub async fn ask(&self) -> Result<Seen, StatusError> {
+    pub async fn fetch_status(&self) -> Result<StatusReport, StatusError> {
         let asked = async {
             let place = self.questions.acquire().await.map_err(|_| StatusError::Aborted)?;
             let paths = self.paths.clone();
-            let seen = tokio::task::spawn_blocking(move || picture::ask(&paths)).await;
+            let seen = tokio::task::spawn_blocking(move || picture::fetch(&paths)).await;
             drop(place);
             seen.map_err(|_| StatusError::Aborted)?
         };
-        tokio::time::timeout(2 * LOOK, asked).await.unwrap_or(Err(StatusError::Timeout))
+        tokio::time::timeout(2 * POLL_INTERVAL, asked).await.unwrap_or(Err(StatusError::Timeout))
     }
 
     /// Returns the JSON that the page renders.
@@ -171,7 +171,7 @@ impl Server {
         let mut cache = self.cache.lock().await;
         match cache.fresh() {
             Some(view) => view,
-            None => cache.renew(self.ask().await, &self.paths, &self.places).await,
+            None => cache.renew(self.fetch_status().await, &self.paths, &self.places).await,
         }
     }
 
@@ -192,19 +192,19 @@ impl Server {
                 self.pictures.send_replace("".into());
                 known = Value::Null;
             } else {
-                let picture = match self.ask().await {
+                let picture = match self.fetch_status().await {
                     Ok(seen) => picture::object(&seen),
                     Err(why) => {
                         serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why.to_string() })
                     }
                 };
-                let lasting = picture::lasting(&picture);
-                if lasting != known || said.elapsed() >= SIGN_OF_LIFE {
+                let lasting = picture::without_ages(&picture);
+                if lasting != known || said.elapsed() >= MAX_SNAPSHOT_INTERVAL {
                     (known, said) = (lasting, tokio::time::Instant::now());
                     self.pictures.send_replace(picture.to_string().into());
                 }
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -4,31 +4,33 @@
 mod alerts;
 mod views;
 
-use super::access::Access;
-use super::server::{Server, serve_on};
+use super::access::AccessPolicy;
+use super::server::{WebServer, serve_on};
 use crate::paths::Paths;
-use crate::protocol::decision::{OfGroup, Record, What};
-use crate::protocol::{Found, ProtectionLevel, Reply, Service, ServiceState, Tally, Told};
+use crate::protocol::decision::{DecisionKind, DecisionRecord, GroupDecisions};
+use crate::protocol::{
+    ControlReply, ControlResponse, GroupCounters, NodeFindings, ProtectionLevel, ServiceFinding, ServiceState,
+};
 use crate::samples;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex};
 use systole_core::status::MaintenanceStatus;
-use systole_core::{Answer, ClaimState, NodeName, Status};
+use systole_core::{ClaimState, ClusterResponse, ClusterStatus, NodeName};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
-const LOCAL: Access = Access::Local(Vec::new());
+const LOCAL: AccessPolicy = AccessPolicy::Local(Vec::new());
 const WORD: &str = "0123456789abcdef";
 
 /// A mock daemon with a configurable status, and a web server that queries it.
-struct Room {
+struct WebFixture {
     at: SocketAddr,
-    status: Arc<Mutex<Option<Status>>>,
+    status: Arc<Mutex<Option<ClusterStatus>>>,
     _dir: tempfile::TempDir,
 }
 
-fn room(access: Access) -> Room {
+fn room(access: AccessPolicy) -> WebFixture {
     let dir = tempfile::tempdir().unwrap();
     let control = UnixListener::bind(dir.path().join("control")).unwrap();
     let status = Arc::new(Mutex::new(Some(samples::status())));
@@ -51,32 +53,33 @@ fn room(access: Access) -> Room {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         listener.set_nonblocking(true).unwrap();
         runtime.block_on(async {
-            serve_on(vec![tokio::net::TcpListener::from_std(listener).unwrap()], Server::new(access, paths, &[at]))
+            serve_on(vec![tokio::net::TcpListener::from_std(listener).unwrap()], WebServer::new(access, paths, &[at]))
                 .await
         });
     });
-    Room { at, status, _dir: dir }
+    WebFixture { at, status, _dir: dir }
 }
 
-fn told(status: Status) -> Told {
-    let mut record = Record::new(What::Taken, 1_795_368_773_000, "beta is dead".into());
+fn told(status: ClusterStatus) -> ControlResponse {
+    let mut record = DecisionRecord::new(DecisionKind::Taken, 1_795_368_773_000, "beta is dead".into());
     record.from = Some(NodeName::new("beta").unwrap());
-    let mut tally = Tally::default();
+    let mut tally = GroupCounters::default();
     tally.taken(&record, 0);
-    let of = OfGroup { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally };
+    let of = GroupDecisions { group: status.groups[0].group, records: vec![record], refused: Vec::new(), tally };
     let level = Some(ProtectionLevel { detail: None, number: 1, text: "Protection level 1 of 4".into() });
-    let blind = Service { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
-    let found = Found { findings: vec![crate::protocol::Detail::Service(blind).into()] };
-    let reply = Reply { age_ms: 0, answer: Answer::Status(Box::new(status)) };
+    let blind =
+        ServiceFinding { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
+    let found = NodeFindings { findings: vec![crate::protocol::FindingDetail::Service(blind).into()] };
+    let reply = ControlReply { age_ms: 0, answer: ClusterResponse::Status(Box::new(status)) };
     let version = Some(crate::VERSION.to_owned());
-    Told { decisions: Some(vec![of]), level, version, found, ..Told::alone(reply) }
+    ControlResponse { decisions: Some(vec![of]), level, version, found, ..ControlResponse::from_reply(reply) }
 }
 
-fn seen(status: Status) -> crate::ctl::status::Seen {
-    crate::ctl::status::Seen::of(Told { found: Default::default(), ..told(status) }).unwrap()
+fn seen(status: ClusterStatus) -> crate::ctl::status::StatusReport {
+    crate::ctl::status::StatusReport::of(ControlResponse { found: Default::default(), ..told(status) }).unwrap()
 }
 
-impl Room {
+impl WebFixture {
     fn send(&self, request: &str) -> BufReader<TcpStream> {
         let mut stream = TcpStream::connect(self.at).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
@@ -142,7 +145,7 @@ fn a_change_comes_to_an_open_stream() {
 }
 
 #[test]
-fn figures_are_of_this_moment_or_none() {
+fn metrics_are_current_or_unavailable() {
     let room = room(LOCAL);
     let (_, figures) = room.get("/metrics", "");
     for line in [
@@ -180,7 +183,7 @@ fn a_load_balancer_learns_who_has_a_group() {
 
 #[test]
 fn without_the_token_nothing_is_shown() {
-    let room = room(Access::Token(WORD.into()));
+    let room = room(AccessPolicy::Token(WORD.into()));
     let code = |path: &str, more: &str| room.get(path, more).0.split(' ').nth(1).unwrap().to_owned();
     assert_eq!([code("/status.json", ""), code("/view.json", "")], ["403"; 2]);
     assert_eq!(code("/?token=0123456789abcdee", ""), "403");
@@ -200,8 +203,8 @@ fn without_the_token_nothing_is_shown() {
 }
 
 #[test]
-fn a_strange_name_for_this_machine_and_orders_are_refused() {
-    let room = room(Access::Local(vec!["ha.example.org".into()]));
+fn unknown_host_and_post_are_rejected() {
+    let room = room(AccessPolicy::Local(vec!["ha.example.org".into()]));
     let head = |request: &str| room.send(request).lines().next().unwrap().unwrap();
     assert!(head("GET / HTTP/1.1\r\nHost: rebound.example\r\n\r\n").contains("403"));
     assert!(head("GET / HTTP/1.1\r\nHost: LocalHost:6940\r\n\r\n").contains("200"));
@@ -212,13 +215,13 @@ fn a_strange_name_for_this_machine_and_orders_are_refused() {
 }
 
 #[test]
-fn other_machines_are_served_only_with_a_word() {
+fn non_loopback_address_requires_a_token() {
     let outside = "192.0.2.1:6940".parse().unwrap();
-    assert!(Access::of(&[outside], None, &[]).unwrap_err().to_string().contains("--token-file"));
+    assert!(AccessPolicy::of(&[outside], None, &[]).unwrap_err().to_string().contains("--token-file"));
     let file = tempfile::NamedTempFile::new().unwrap();
     for (text, good) in [("0123456789abcdef\r\n", true), ("short", false), ("with a blank inside", false), ("", false)]
     {
         std::fs::write(file.path(), text).unwrap();
-        assert_eq!(Access::of(&[outside], Some(file.path()), &[]).is_ok(), good, "{text:?}");
+        assert_eq!(AccessPolicy::of(&[outside], Some(file.path()), &[]).is_ok(), good, "{text:?}");
     }
 }

@@ -1,22 +1,24 @@
 //! The text output of `systole why`.
 
 use super::{between, ms};
-use crate::ctl::status::limit_words;
+use crate::ctl::status::describe_timeout;
 use crate::protocol::Finding;
-use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::protocol::decision::{
+    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
+};
 use crate::text::clean;
-use crate::time::{Local, span};
+use crate::time::{LocalTimestamp, span};
 use crate::verdict::safeguards::is_unready_standby;
-use crate::verdict::{about, detection};
+use crate::verdict::{detection, group_problems};
 use std::fmt::Write as _;
-use systole_core::status::{GroupStatus, Verdict};
-use systole_core::{ClaimState, Status};
+use systole_core::status::{GroupStatus, TimeoutReason};
+use systole_core::{ClaimState, ClusterStatus};
 
 /// The length limit for text received from the daemon.
 const LONG: usize = 1000;
 
 /// Returns a warning if the status is stale, and otherwise an empty string.
-pub fn old(age_ms: u64) -> String {
+pub fn stale_warning(age_ms: u64) -> String {
     if age_ms < 2000 {
         return String::new();
     }
@@ -24,7 +26,12 @@ pub fn old(age_ms: u64) -> String {
 }
 
 /// Explains the state and the latest decisions of one group.
-pub fn group(group: &GroupStatus, known: Option<&OfGroup>, findings: &[Finding], status: &Status) -> String {
+pub fn group(
+    group: &GroupStatus,
+    known: Option<&GroupDecisions>,
+    findings: &[Finding],
+    status: &ClusterStatus,
+) -> String {
     let mut out = String::new();
     let me = &status.node;
     let name = group.name.as_ref().filter(|name| !group.key.contains(*name));
@@ -45,7 +52,7 @@ pub fn group(group: &GroupStatus, known: Option<&OfGroup>, findings: &[Finding],
         (_, []) => writeln!(out, "{key} is not running on any reachable node. Inactive on {me} for {since}: {why}."),
         (_, others) => writeln!(out, "{key} runs on {}. Inactive on {me} for {since}: {why}.", others.join(" and ")),
     };
-    for trouble in about(group) {
+    for trouble in group_problems(group) {
         let _ = writeln!(out, "  ! {}", clean(&trouble.text, LONG));
     }
     let concerns_group = |finding: &&Finding| {
@@ -65,30 +72,33 @@ pub fn group(group: &GroupStatus, known: Option<&OfGroup>, findings: &[Finding],
     let mut places: Vec<usize> = [last(true), last(false)].into_iter().flatten().collect();
     places.sort_unstable_by(|one, other| other.cmp(one));
     for record in places.into_iter().filter_map(|place| known.records.get(place)) {
-        tell(&mut out, record, group);
+        write_decision(&mut out, record, group);
     }
     out
 }
 
 /// Explains why the failure was not detected sooner. A permanent reason of the group takes precedence over a temporary
 /// one.
-fn timeout_reason(limit: Verdict, group: &GroupStatus) -> String {
-    let passes = matches!(limit, Verdict::Learning | Verdict::NotEarlier | Verdict::OneLink | Verdict::Unwitnessed);
+fn timeout_reason(limit: TimeoutReason, group: &GroupStatus) -> String {
+    let passes = matches!(
+        limit,
+        TimeoutReason::Learning | TimeoutReason::NotEarlier | TimeoutReason::OneLink | TimeoutReason::Unwitnessed
+    );
     let of_group = group.network.as_ref().and_then(|network| detection::reason(network.detection?.limit));
     match of_group {
         Some(why) if passes => format!("deadtime, because {why}"),
-        _ => limit_words(limit).to_owned(),
+        _ => describe_timeout(limit).to_owned(),
     }
 }
 
-fn tell(out: &mut String, record: &Record, group: &GroupStatus) {
+fn write_decision(out: &mut String, record: &DecisionRecord, group: &GroupStatus) {
     let what = match record.what {
-        What::Taken => {
+        DecisionKind::Taken => {
             record.from.as_ref().map_or_else(|| "Started here".to_owned(), |node| format!("Taken over from {node}"))
         }
-        What::Restarted => "Restarted here".to_owned(),
-        What::Kept => "Kept running here".to_owned(),
-        What::Released => "Stopped here".to_owned(),
+        DecisionKind::Restarted => "Restarted here".to_owned(),
+        DecisionKind::Kept => "Kept running here".to_owned(),
+        DecisionKind::Released => "Stopped here".to_owned(),
     };
     let _ = writeln!(out, "\n  {what} {}: {}.", moment(record.at_ms), clean(&record.why, LONG));
     let silence = record.limit.and_then(|limit| Some((limit, until_verdict(record)?, record.from.as_ref()?)));
@@ -102,17 +112,17 @@ fn tell(out: &mut String, record: &Record, group: &GroupStatus) {
     }
     refusals(out, "Refused before that", &record.refused);
     let _ = match &record.outcome {
-        Some(Outcome::Failed { why }) => writeln!(out, "  It failed: {}.", clean(why, LONG)),
-        Some(Outcome::Done) => Ok(()),
+        Some(DecisionOutcome::Failed { why }) => writeln!(out, "  It failed: {}.", clean(why, LONG)),
+        Some(DecisionOutcome::Done) => Ok(()),
         None => writeln!(out, "  This is still in progress."),
     };
     let stages = record.in_order();
     let (first, mut before) = (stages.first().map_or(0, |stage| stage.at_ns), None);
     for stage in stages {
         let step = before.replace(stage.at_ns).map_or_else(String::new, |at| format!("+{:.1}", ms(stage.at_ns - at)));
-        let _ = writeln!(out, "  {:>10.1} ms {step:>10}  {}", ms(stage.at_ns - first), words(stage, record));
+        let _ = writeln!(out, "  {:>10.1} ms {step:>10}  {}", ms(stage.at_ns - first), describe_stage(stage, record));
     }
-    let spans = [(Mark::Verdict, "failure detection"), (Mark::LettingGo, "the start of the switchover")];
+    let spans = [(StageKind::Verdict, "failure detection"), (StageKind::LettingGo, "the start of the switchover")];
     for (mark, name) in spans {
         if let Some(took_ns) = between(record, mark) {
             let _ = writeln!(out, "  From {name} to the first successful health check: {:.1} ms.", ms(took_ns));
@@ -120,43 +130,43 @@ fn tell(out: &mut String, record: &Record, group: &GroupStatus) {
     }
 }
 
-fn until_verdict(record: &Record) -> Option<u64> {
+fn until_verdict(record: &DecisionRecord) -> Option<u64> {
     let at = |mark| record.stages.iter().find(|stage| stage.mark == mark).map(|stage| stage.at_ns);
-    Some(at(Mark::Verdict)?.saturating_sub(at(Mark::LastBeat)?))
+    Some(at(StageKind::Verdict)?.saturating_sub(at(StageKind::LastBeat)?))
 }
 
-fn refusals(out: &mut String, when: &str, refused: &[Refusal]) {
-    for Refusal { at_ms, why } in refused {
+fn refusals(out: &mut String, when: &str, refused: &[RefusedAction]) {
+    for RefusedAction { at_ms, why } in refused {
         let _ = writeln!(out, "  {when}, {}: {}.", moment(*at_ms), clean(why, LONG));
     }
 }
 
-fn words(stage: &Stage, record: &Record) -> String {
+fn describe_stage(stage: &DecisionStage, record: &DecisionRecord) -> String {
     let from = record.from.as_ref().map_or("the peer", |node| node.as_str());
     let of = clean(stage.of.as_deref().unwrap_or("resource"), 200);
     let took = stage.took_ns.map_or_else(String::new, |took| format!(", in {:.1} ms", ms(took)));
     match stage.mark {
-        Mark::LastBeat => format!("last heartbeat received from {from}"),
-        Mark::Asked => "requested by an operator".to_owned(),
-        Mark::Questioned => format!("first unanswered probe to {from}"),
-        Mark::WireAsked => "ARP probe sent for the service address".to_owned(),
-        Mark::WireAnswered => "ARP probe finished".to_owned(),
-        Mark::Verdict => format!("{from} declared dead"),
-        Mark::LettingGo => format!("{from} began to stop the group"),
-        Mark::Decided if record.what == What::Released => "decided to stop the group".to_owned(),
-        Mark::Decided if record.what == What::Restarted => "decided to restart the group".to_owned(),
-        Mark::Decided => "decided to run the group here; peers informed".to_owned(),
-        Mark::Stopped => format!("{of} stopped{took}"),
-        Mark::Released => "group fully stopped".to_owned(),
-        Mark::AddressUp => format!("{of} up"),
-        Mark::Announced => format!("{of} announced"),
-        Mark::Started => format!("{of} started{took}"),
-        Mark::Answered => format!("{of} passed its first health check"),
+        StageKind::LastBeat => format!("last heartbeat received from {from}"),
+        StageKind::Asked => "requested by an operator".to_owned(),
+        StageKind::Questioned => format!("first unanswered probe to {from}"),
+        StageKind::ArpProbeSent => "ARP probe sent for the service address".to_owned(),
+        StageKind::ArpProbeFinished => "ARP probe finished".to_owned(),
+        StageKind::Verdict => format!("{from} declared dead"),
+        StageKind::LettingGo => format!("{from} began to stop the group"),
+        StageKind::Decided if record.what == DecisionKind::Released => "decided to stop the group".to_owned(),
+        StageKind::Decided if record.what == DecisionKind::Restarted => "decided to restart the group".to_owned(),
+        StageKind::Decided => "decided to run the group here; peers informed".to_owned(),
+        StageKind::Stopped => format!("{of} stopped{took}"),
+        StageKind::Released => "group fully stopped".to_owned(),
+        StageKind::AddressUp => format!("{of} up"),
+        StageKind::Announced => format!("{of} announced"),
+        StageKind::Started => format!("{of} started{took}"),
+        StageKind::Answered => format!("{of} passed its first health check"),
     }
 }
 
 /// `on 2026-12-17 at 16:40:01`, local time.
 fn moment(at_ms: u64) -> String {
-    let at = Local::at(at_ms);
+    let at = LocalTimestamp::at(at_ms);
     format!("on {} at {}", at.date(), at.time())
 }

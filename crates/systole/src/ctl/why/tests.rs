@@ -2,35 +2,37 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{object, page};
-use crate::protocol::Tally;
-use crate::protocol::decision::{Mark, OfGroup, Outcome, Record, Refusal, Stage, What};
+use crate::protocol::GroupCounters;
+use crate::protocol::decision::{
+    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
+};
 use crate::samples::status;
-use systole_core::status::Verdict;
+use systole_core::status::TimeoutReason;
 use systole_core::{ClaimState, NodeName};
 
-fn stage(mark: Mark, of: Option<&str>, at_us: u64, took_us: Option<u64>) -> Stage {
+fn stage(mark: StageKind, of: Option<&str>, at_us: u64, took_us: Option<u64>) -> DecisionStage {
     let ns = |us: u64| us * 1000;
-    Stage { mark, of: of.map(str::to_owned), at_ns: ns(7_000_000 + at_us), took_ns: took_us.map(ns) }
+    DecisionStage { mark, of: of.map(str::to_owned), at_ns: ns(7_000_000 + at_us), took_ns: took_us.map(ns) }
 }
 
 /// A takeover of Apache whose stages were recorded out of order.
-fn taken() -> Record {
+fn taken() -> DecisionRecord {
     let apache = Some("apache2");
-    Record {
-        what: What::Taken,
+    DecisionRecord {
+        what: DecisionKind::Taken,
         at_ms: 0,
         why: "beta is silent on all links".into(),
         from: Some(NodeName::new("beta").unwrap()),
-        limit: Some(Verdict::Learning),
-        outcome: Some(Outcome::Done),
-        refused: vec![Refusal { at_ms: 0, why: "service alive".into() }],
+        limit: Some(TimeoutReason::Learning),
+        outcome: Some(DecisionOutcome::Done),
+        refused: vec![RefusedAction { at_ms: 0, why: "service alive".into() }],
         stages: vec![
-            stage(Mark::Started, apache, 2_019_400, Some(18_100)),
-            stage(Mark::Decided, None, 2_000_000, None),
-            stage(Mark::Verdict, None, 2_000_000, None),
-            stage(Mark::LastBeat, None, 0, None),
-            stage(Mark::AddressUp, Some("192.0.2.7"), 2_000_300, None),
-            stage(Mark::Answered, apache, 2_020_000, None),
+            stage(StageKind::Started, apache, 2_019_400, Some(18_100)),
+            stage(StageKind::Decided, None, 2_000_000, None),
+            stage(StageKind::Verdict, None, 2_000_000, None),
+            stage(StageKind::LastBeat, None, 0, None),
+            stage(StageKind::AddressUp, Some("192.0.2.7"), 2_000_300, None),
+            stage(StageKind::Answered, apache, 2_020_000, None),
         ],
     }
 }
@@ -39,11 +41,11 @@ fn taken() -> Record {
 fn a_takeover_is_told_in_sentences_and_times() {
     let mut picture = status();
     picture.groups[0].why = "beta is silent on all links".into();
-    let known = OfGroup {
+    let known = GroupDecisions {
         group: picture.groups[0].group,
         records: vec![taken()],
         refused: Vec::new(),
-        tally: Tally::default(),
+        tally: GroupCounters::default(),
     };
     let text = page(&picture, 3, &[(&picture.groups[0], Some(&known))], &[]);
     let dated = undated(&text);
@@ -79,12 +81,13 @@ fn undated(text: &str) -> String {
 #[test]
 fn programs_get_the_newest_decision_first_and_times_from_its_first_stage() {
     let picture = status();
-    let release = Record { what: What::Released, from: None, limit: None, stages: Vec::new(), ..taken() };
-    let known = OfGroup {
+    let release =
+        DecisionRecord { what: DecisionKind::Released, from: None, limit: None, stages: Vec::new(), ..taken() };
+    let known = GroupDecisions {
         group: picture.groups[0].group,
         records: vec![release, taken()],
         refused: Vec::new(),
-        tally: Tally::default(),
+        tally: GroupCounters::default(),
     };
     let value = object(&picture.groups[0], Some(&known));
     let newest = &value["decisions"][0];

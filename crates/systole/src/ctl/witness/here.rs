@@ -3,41 +3,41 @@
 use crate::ctl::output;
 use crate::exit;
 use crate::paths::Paths;
-use crate::protocol::Witnessing;
+use crate::protocol::WitnessedPairStatus;
 use crate::text::clean;
 use crate::time::span;
 use crate::verdict::{self, voices};
-use crate::witness::duties::Duties;
+use crate::witness::duties::PairConfigs;
 use serde_json::json;
 use std::fmt::Write as _;
 use std::process::ExitCode;
-use systole_config::{Diagnostic, Duty};
-use systole_core::status::Witnessed;
+use systole_config::{Diagnostic, WitnessedCluster};
+use systole_core::status::WitnessedNode;
 
 /// A node counts as unreachable after this time, which exceeds any usual heartbeat interval.
 const SILENT_MS: u64 = 10_000;
 
 /// Prints the status. Exits with 1 if a configuration is invalid, or a node is unreachable or excluded.
-pub fn status(pairs: &[Witnessing], json: bool) -> ExitCode {
-    let heard = |node: &Witnessed| !node.out && node.last_beat_ms.is_some_and(|ms| ms < SILENT_MS);
+pub fn status(pairs: &[WitnessedPairStatus], json: bool) -> ExitCode {
+    let heard = |node: &WitnessedNode| !node.out && node.last_beat_ms.is_some_and(|ms| ms < SILENT_MS);
     let fine = !pairs.is_empty() && pairs.iter().all(|pair| pair.trouble.is_none() && pair.nodes.iter().all(heard));
     let code = if fine { 0 } else { exit::DEGRADED };
     if json {
-        return output::tell(
-            &format!("{:#}\n", json!({ "verdict": verdict::word(code), "exit": code, "witnessing": pairs })),
+        return output::print(
+            &format!("{:#}\n", json!({ "verdict": verdict::json_verdict(code), "exit": code, "witnessing": pairs })),
             code,
         );
     }
     let mut text = format!("This machine is a witness: {}\n", if fine { "it sees every node" } else { "degraded" });
-    for Witnessing { directory, nodes, trouble, .. } in pairs {
+    for WitnessedPairStatus { directory, nodes, trouble, .. } in pairs {
         let _ = writeln!(text, "\n{}", directory.display());
         text.extend(trouble.iter().map(|why| format!("  ! {}; for details, run: systole check\n", clean(why, 1000))));
         text.extend(nodes.iter().map(node));
     }
-    output::tell(&text, code)
+    output::print(&text, code)
 }
 
-fn node(Witnessed { node, last_beat_ms, rule, out }: &Witnessed) -> String {
+fn node(WitnessedNode { node, last_beat_ms, rule, out }: &WitnessedNode) -> String {
     let heard = match last_beat_ms.zip(*rule) {
         Some((ms, rule)) => format!("last heartbeat {} ago; quorum on that node: {}", span(ms), voices::rule(rule)),
         None => "never seen; check that it has the same configuration, and that the UDP port is open here".to_owned(),
@@ -47,10 +47,10 @@ fn node(Witnessed { node, last_beat_ms, rule, out }: &Witnessed) -> String {
 
 /// Checks the configuration of each cluster. Exits with 2 if there are errors.
 pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
-    let (mut text, mut errors, mut duties) = (String::new(), 0, Vec::<Duty>::new());
-    for (directory, read) in Duties::below(paths.config()).changes() {
+    let (mut text, mut errors, mut duties) = (String::new(), 0, Vec::<WitnessedCluster>::new());
+    for (directory, read) in PairConfigs::below(paths.config()).changes() {
         match read {
-            Some(Ok(duty)) if duties.iter().any(|other| other.is_twin_of(&duty)) => {
+            Some(Ok(duty)) if duties.iter().any(|other| other.conflicts_with(&duty)) => {
                 errors += 1;
                 let message = format!(
                     "{}: another cluster has the same key and node names; generate a new key with: systole keygen",
@@ -81,12 +81,12 @@ pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> Ex
             json!({ "summary": { "errors": errors, "warnings": 0, "notes": 0, "witnessing": pairs } })
         );
     } else {
-        for Duty { name, nodes: [one, other], port, .. } in &duties {
+        for WitnessedCluster { name, nodes: [one, other], port, .. } in &duties {
             let _ = writeln!(
                 text,
                 "This machine is {name}, the witness of {one} and {other}. It answers on UDP port {port}, and runs no service."
             );
         }
     }
-    output::tell(&text, if errors > 0 { 2 } else { 0 })
+    output::print(&text, if errors > 0 { 2 } else { 0 })
 }

@@ -3,13 +3,13 @@
 use super::{block_on, client};
 use crate::hands::folder::shell::{NEEDS_SHELL, Ssh};
 use crate::hands::folder::{StoreError, bucket, etcd};
-use crate::state::{Directory, Store, Writer};
+use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::{Context, Result, anyhow};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Read, Write, stdin};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use systole_config::{Configuration, Folder, Witness};
+use systole_config::{Configuration, StoreLocation, WitnessConfig};
 
 /// The exit status of `ssh` when the login fails.
 const SSH_FAILED: i32 = 255;
@@ -18,7 +18,7 @@ const STRICT_MODES: &str = "An SSH server ignores that file if others can write 
 
 /// How a witness store was reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reached {
+enum StoreAccess {
     Fully,
     /// Through the forced command of an earlier version.
     ByOldCommand,
@@ -30,38 +30,38 @@ enum NotInstalled {
     NoShell,
 }
 
-pub(super) fn run(witness: &Witness, configuration: &Configuration) -> Result<()> {
-    let Witness::Folder(folder) = witness else { return Ok(()) };
+pub(super) fn run(witness: &WitnessConfig, configuration: &Configuration) -> Result<()> {
+    let WitnessConfig::Store(folder) = witness else { return Ok(()) };
     match (folder, reach(folder, configuration)) {
-        (_, Ok(Reached::Fully)) => Ok(()),
+        (_, Ok(StoreAccess::Fully)) => Ok(()),
         // The mount hangs, and would hang this process too.
-        (Folder::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
+        (StoreLocation::Dir { .. }, Err(StoreError::Timeout(_))) => Ok(()),
         // Do not create parent directories: if they are missing, the share is probably not mounted.
-        (Folder::Dir { path }, _) => match std::fs::create_dir(path) {
+        (StoreLocation::Dir { path }, _) => match std::fs::create_dir(path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
                 Err(anyhow!("cannot create {path}: {error}; is it mounted?"))
             }
             _ => Ok(()),
         },
-        (Folder::Ssh { login, port, path }, _) => {
+        (StoreLocation::Ssh { login, port, path }, _) => {
             authorize(&Ssh::new(login, *port, &configuration.directory), path, folder, configuration)
         }
-        (Folder::S3 { .. }, _) => keep_keys(&configuration.directory),
-        (Folder::Etcd(_), Err(StoreError::Credentials(_))) => keep_password(&configuration.directory),
-        (Folder::Etcd(_), _) => Ok(()),
+        (StoreLocation::S3 { .. }, _) => save_s3_keys(&configuration.directory),
+        (StoreLocation::Etcd(_), Err(StoreError::Credentials(_))) => save_etcd_password(&configuration.directory),
+        (StoreLocation::Etcd(_), _) => Ok(()),
     }
 }
 
-fn reach(folder: &Folder, configuration: &Configuration) -> Result<Reached, StoreError> {
+fn reach(folder: &StoreLocation, configuration: &Configuration) -> Result<StoreAccess, StoreError> {
     block_on(async {
         let mut client = client(folder, configuration, "test");
-        client.ask(None).await?;
-        Ok(if client.has_old_forced_command() { Reached::ByOldCommand } else { Reached::Fully })
+        client.request_lease(None).await?;
+        Ok(if client.has_old_forced_command() { StoreAccess::ByOldCommand } else { StoreAccess::Fully })
     })
 }
 
 /// Creates the SSH key and installs it with the forced command for `path`, replacing any earlier line for that key.
-fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configuration) -> Result<()> {
+fn authorize(ssh: &Ssh, path: &str, folder: &StoreLocation, configuration: &Configuration) -> Result<()> {
     let public_key = public_key(ssh, configuration)?;
     // The SSH servers of some routers do not support `restrict`.
     let restrictions = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty";
@@ -69,9 +69,9 @@ fn authorize(ssh: &Ssh, path: &str, folder: &Folder, configuration: &Configurati
     // Record the host key first: the line may have been installed manually, so that nothing else is missing.
     let known =
         ["BatchMode=yes", "StrictHostKeyChecking=accept-new", "PreferredAuthentications=none", "LogLevel=ERROR"];
-    let _ = Command::new("ssh").args(ssh.words(&known)).arg("true").stdin(Stdio::null()).output();
+    let _ = Command::new("ssh").args(ssh.arguments(&known)).arg("true").stdin(Stdio::null()).output();
     let before = reach(folder, configuration);
-    if !matches!(before, Ok(Reached::ByOldCommand) | Err(StoreError::Credentials(_))) {
+    if !matches!(before, Ok(StoreAccess::ByOldCommand) | Err(StoreError::Credentials(_))) {
         return Ok(());
     }
     let by_hand =
@@ -133,7 +133,7 @@ fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> 
         public_key.split(' ').nth(1).ok_or(NotInstalled::NoLogin)?
     );
     let batch = if stdin().is_terminal() { "BatchMode=no" } else { "BatchMode=yes" };
-    let child = Command::new("ssh").args(ssh.words(&[batch])).arg(script).stdin(Stdio::piped()).spawn();
+    let child = Command::new("ssh").args(ssh.arguments(&[batch])).arg(script).stdin(Stdio::piped()).spawn();
     let mut child = child.map_err(|_| NotInstalled::NoLogin)?;
     // A failed login closes the pipe, and the exit status says so.
     let _ = child.stdin.take().map(|mut input| input.write_all(line.as_bytes()));
@@ -145,32 +145,32 @@ fn install(ssh: &Ssh, public_key: &str, line: &str) -> Result<(), NotInstalled> 
 }
 
 /// Saves S3 credentials from the AWS environment variables, the terminal or standard input.
-fn keep_keys(directory: &Path) -> Result<()> {
+fn save_s3_keys(directory: &Path) -> Result<()> {
     let variables = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).unwrap_or_default());
     let keys = match bucket::credentials(variables.join("\n").as_bytes()) {
         None => bucket::credentials(&read_secret(["Access key", "Secret key"])?),
         keys => keys,
     };
-    keep(directory, bucket::KEYS, keys, "two keys are needed: the access key, then the secret key")
+    save_secret(directory, bucket::KEYS, keys, "two keys are needed: the access key, then the secret key")
 }
 
 /// Saves etcd credentials from the etcdctl environment variables, the terminal or standard input.
-fn keep_password(directory: &Path) -> Result<()> {
+fn save_etcd_password(directory: &Path) -> Result<()> {
     let variables = ["ETCDCTL_USER", "ETCDCTL_PASSWORD"].map(|name| std::env::var(name).unwrap_or_default());
     let login = match etcd::credentials(variables.join("\n").as_bytes()) {
         None => etcd::credentials(&read_secret(["User", "Password"])?),
         login => login,
     };
     let login = login.map(|(user, password)| format!("{user}:{password}"));
-    keep(directory, etcd::PASSWORD, login, "etcd requires a login: pass USER:PASSWORD on standard input")
+    save_secret(directory, etcd::PASSWORD, login, "etcd requires a login: pass USER:PASSWORD on standard input")
 }
 
 /// Writes a secret with mode 0600. If `secret` is `None`, an existing file is kept.
-fn keep(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<()> {
+fn save_secret(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<()> {
     let path = directory.join(name);
     let Some(secret) = secret else { return if path.exists() { Ok(()) } else { Err(anyhow!("{missing}")) } };
     let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
-    let store = Store::new(Directory::new(directory).owned_by(user, group, 0o600), Writer::Command);
+    let store = StateStore::new(DiskDirectory::new(directory).owned_by(user, group, 0o600), WriterProcess::Command);
     store
         .replace(name, format!("{secret}\n").as_bytes())
         .map_err(|error| anyhow!("cannot write {}: {error}", path.display()))?;
@@ -182,14 +182,14 @@ fn keep(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> 
 fn read_secret(prompts: [&str; 2]) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let read = if stdin().is_terminal() {
-        ask(prompts).map(String::into_bytes)
+        prompt(prompts).map(String::into_bytes)
     } else {
         stdin().take(4096).read_to_end(&mut bytes).map(|_| bytes)
     };
     read.context("cannot read the credentials")
 }
 
-fn ask([name, secret]: [&str; 2]) -> std::io::Result<String> {
+fn prompt([name, secret]: [&str; 2]) -> std::io::Result<String> {
     let (mut lines, shown) = (String::new(), tcgetattr(stdin())?);
     eprint!("{name}: ");
     stdin().read_line(&mut lines)?;

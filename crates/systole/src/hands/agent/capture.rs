@@ -14,13 +14,13 @@ const GAP: &str = " ... ";
 
 /// Captured output. The head is kept because it may hold the status, and the tail because errors come last.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Capture {
+pub struct OutputCapture {
     head: Vec<u8>,
     tail: VecDeque<u8>,
     skipped: u64,
 }
 
-impl Capture {
+impl OutputCapture {
     /// Appends output, dropping bytes from the middle once the buffer is full.
     pub fn push(&mut self, bytes: &[u8]) {
         let room = HALF.saturating_sub(self.head.len()).min(bytes.len());
@@ -57,7 +57,7 @@ impl Capture {
     }
 
     /// Returns `: last lines` to append to an error message, or an empty string.
-    pub fn said(&self) -> String {
+    pub fn error_suffix(&self) -> String {
         let lines = self.last_lines();
         if lines.is_empty() { lines } else { format!(": {lines}") }
     }
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn both_ends_of_a_flood_are_kept_and_nothing_more() {
-        let mut capture = Capture::default();
+        let mut capture = OutputCapture::default();
         capture.push(b"first line\n");
         for _ in 0..100 {
             capture.push(&[b'x'; 10_000]);
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn a_long_error_keeps_its_beginning_and_its_end() {
-        let mut capture = Capture::default();
+        let mut capture = OutputCapture::default();
         capture.push(format!("the cause {} the fix", "é".repeat(500)).as_bytes());
         let line = capture.last_lines();
         assert!(line.starts_with("the cause") && line.contains(GAP) && line.ends_with("the fix"), "{line}");
@@ -93,9 +93,9 @@ mod tests {
 
     #[test]
     fn binary_output_becomes_one_harmless_line() {
-        let mut capture = Capture::default();
+        let mut capture = OutputCapture::default();
         capture.push(b"\xff\xfe\x00\x1b[31mred\n\nsecond\r\n");
         assert_eq!(capture.last_lines(), "\u{fffd}\u{fffd}??[31mred | second");
-        assert_eq!(Capture::default().said(), "");
+        assert_eq!(OutputCapture::default().error_suffix(), "");
     }
 }

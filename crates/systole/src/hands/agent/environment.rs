@@ -12,13 +12,13 @@ pub const OCF_ROOT: &str = "/usr/lib/ocf";
 
 /// Environment variables with unique names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Environment(Vec<(String, String)>);
+pub struct ScriptEnvironment(Vec<(String, String)>);
 
-impl Environment {
+impl ScriptEnvironment {
     /// Builds the environment for `configuration`. Directives are set first, so that the variables of Heartbeat's
     /// script interface override a directive or `env` line of the same name.
-    pub fn new(configuration: &Configuration) -> Environment {
-        let mut all = Environment(Vec::new());
+    pub fn new(configuration: &Configuration) -> ScriptEnvironment {
+        let mut all = ScriptEnvironment(Vec::new());
         for (name, value) in &configuration.environment {
             all.set(&format!("HA_{name}"), value);
         }
@@ -64,7 +64,7 @@ impl Environment {
 
     /// Returns a copy with additional variables.
     #[must_use]
-    pub fn with(&self, more: impl IntoIterator<Item = (String, String)>) -> Environment {
+    pub fn with(&self, more: impl IntoIterator<Item = (String, String)>) -> ScriptEnvironment {
         let mut all = self.clone();
         for (name, value) in more {
             all.set(&name, &value);

@@ -1,61 +1,61 @@
 //! Timeouts for the start, stop and status actions of a service.
 
-use super::{Action, Agent, Failure, Kind};
+use super::{ActionFailure, AgentAction, AgentKind, ServiceAgent};
 use std::time::Duration;
 
 /// Effectively no timeout: systemd enforces the unit's own.
-const OTHERS_END_IT: Duration = Duration::from_secs(365 * 24 * 3600);
+const ENFORCED_BY_SYSTEMD: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The timeout for Apache, equal to systemd's default for a service.
 const WEB_SERVER: Duration = Duration::from_secs(90);
 
 /// The timeout of each action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
+pub struct ActionTimeouts {
     pub start: Duration,
     pub stop: Duration,
     pub monitor: Duration,
 }
 
-impl Default for Limits {
+impl Default for ActionTimeouts {
     /// Returns the timeouts for a script. They are long because a database may need crash recovery.
     fn default() -> Self {
         let seconds = Duration::from_secs;
-        Limits { start: seconds(600), stop: seconds(600), monitor: seconds(20) }
+        ActionTimeouts { start: seconds(600), stop: seconds(600), monitor: seconds(20) }
     }
 }
 
-impl Limits {
-    pub(super) fn overruled(
+impl ActionTimeouts {
+    pub(super) fn with_overrides(
         self,
         start: Option<Duration>,
         stop: Option<Duration>,
         monitor: Option<Duration>,
-    ) -> Limits {
+    ) -> ActionTimeouts {
         let (start, stop) = (start.unwrap_or(self.start), stop.unwrap_or(self.stop));
-        Limits { start, stop, monitor: monitor.unwrap_or(self.monitor) }
+        ActionTimeouts { start, stop, monitor: monitor.unwrap_or(self.monitor) }
     }
 
-    fn usual(kind: &Kind) -> Limits {
-        let both = |limit| Limits { start: limit, stop: limit, ..Limits::default() };
+    fn usual(kind: &AgentKind) -> ActionTimeouts {
+        let both = |limit| ActionTimeouts { start: limit, stop: limit, ..ActionTimeouts::default() };
         match kind {
-            Kind::Script(_) | Kind::Ocf(_) => Limits::default(),
-            Kind::Systemd(_) => both(OTHERS_END_IT),
-            Kind::Apache(_) => both(WEB_SERVER),
+            AgentKind::Script(_) | AgentKind::Ocf(_) => ActionTimeouts::default(),
+            AgentKind::Systemd(_) => both(ENFORCED_BY_SYSTEMD),
+            AgentKind::Apache(_) => both(WEB_SERVER),
         }
     }
 }
 
-impl Agent {
+impl ServiceAgent {
     /// Returns the effective timeouts. In order of precedence: the service's settings, its OCF metadata, the settings
     /// for all services, and the defaults for its kind.
-    pub(super) async fn limits(&self) -> Limits {
-        let given = self.limits.unwrap_or_else(|| Limits::usual(&self.kind));
-        let usual = given.overruled(self.usual.start, self.usual.stop, self.usual.timeout);
+    pub(super) async fn limits(&self) -> ActionTimeouts {
+        let given = self.limits.unwrap_or_else(|| ActionTimeouts::usual(&self.kind));
+        let usual = given.with_overrides(self.usual.start, self.usual.stop, self.usual.timeout);
         let stated = match &self.kind {
-            Kind::Ocf(ocf) => ocf.limits(usual).await,
+            AgentKind::Ocf(ocf) => ocf.limits(usual).await,
             _ => usual,
         };
-        stated.overruled(self.own.start, self.own.stop, self.own.timeout)
+        stated.with_overrides(self.own.start, self.own.stop, self.own.timeout)
     }
 
     /// Returns the configured interval between health checks, if any.
@@ -74,10 +74,10 @@ impl Agent {
     }
 
     /// Adds advice on raising the timeout to the failure of an action that timed out.
-    pub(super) async fn late(&self, action: Action, why: Failure) -> Failure {
+    pub(super) async fn with_timeout_advice(&self, action: AgentAction, why: ActionFailure) -> ActionFailure {
         let (name, word) = (self.word.split("::").next().unwrap_or_default(), action.word());
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
-        Failure::from(format!(
+        ActionFailure::from(format!(
             "{why}; to raise the timeout, add below the group in haresources: #@ {name}: {word}={more}s"
         ))
     }

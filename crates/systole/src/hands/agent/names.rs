@@ -1,8 +1,8 @@
 //! The names of a service in messages and in the process list.
 
-use super::{Agent, Kind};
+use super::{AgentKind, ServiceAgent};
 
-impl Agent {
+impl ServiceAgent {
     /// Returns the resource name without its arguments, which may be secret.
     pub fn public_name(&self) -> &str {
         self.word.split("::").next().unwrap_or_default()
@@ -10,7 +10,7 @@ impl Agent {
 
     /// Returns the name of the systemd unit, if the service is one.
     pub fn unit(&self) -> Option<&str> {
-        if let Kind::Systemd(unit) = &self.kind { Some(&unit.name) } else { None }
+        if let AgentKind::Systemd(unit) = &self.kind { Some(&unit.name) } else { None }
     }
 
     /// Returns the bare name of the unit, script or agent, such as `nginx`.

@@ -1,8 +1,8 @@
 //! OCF agents: runs `/usr/lib/ocf/resource.d/PROVIDER/AGENT start|stop|monitor` with parameters in the environment.
 
-use super::environment::{Environment, OCF_ROOT};
-use super::process::{Call, CallError, Finished, Turn, exit_words};
-use super::{Action, Failure, Limits, Started, State, judge, startable};
+use super::environment::{OCF_ROOT, ScriptEnvironment};
+use super::process::{CallError, FinishedProcess, ProcessLock, ProgramCall, describe_exit};
+use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge, startable};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -20,13 +20,13 @@ const USUAL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One agent with its parameters.
 #[derive(Debug)]
-pub struct Ocf {
+pub struct OcfAgent {
     path: PathBuf,
-    environment: Environment,
+    environment: ScriptEnvironment,
     /// An error if an argument is not `name=value`.
     arguments: Result<(), InvalidOcfArgument>,
     /// The cached metadata and when it was read. The inner `None` means that the agent could not be run.
-    stated: Mutex<Option<(Option<Stated>, Instant)>>,
+    stated: Mutex<Option<(Option<DeclaredTiming>, Instant)>>,
     /// Whether the resource was started here or found running. Some agents report "not running" to every initial probe,
     /// and only check in a recurring monitor.
     runs: AtomicBool,
@@ -34,7 +34,7 @@ pub struct Ocf {
 
 /// A parameter in the metadata of an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parameter {
+pub struct OcfParameter {
     pub name: String,
     /// The agent calls it required, and has no default.
     pub required: bool,
@@ -42,7 +42,7 @@ pub struct Parameter {
 
 /// The timeouts and the monitor interval that the metadata declares.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-struct Stated {
+struct DeclaredTiming {
     start: Option<Duration>,
     stop: Option<Duration>,
     monitor: Option<Duration>,
@@ -56,9 +56,15 @@ pub struct InvalidOcfArgument {
     argument: String,
 }
 
-impl Ocf {
+impl OcfAgent {
     /// Creates the agent, with the resource's arguments as `OCF_RESKEY_` variables.
-    pub fn new(provider: &str, agent: &str, resource: &Resource, group: &str, base: Arc<Environment>) -> Ocf {
+    pub fn new(
+        provider: &str,
+        agent: &str,
+        resource: &Resource,
+        group: &str,
+        base: Arc<ScriptEnvironment>,
+    ) -> OcfAgent {
         let parameter = |argument: &String| {
             let (name, value) = argument.split_once('=')?;
             (!name.is_empty()).then(|| (format!("OCF_RESKEY_{name}"), value.to_owned()))
@@ -72,7 +78,7 @@ impl Ocf {
         ];
         let fixed = fixed.into_iter().map(|(name, value)| (name.to_owned(), value));
         let bad = resource.arguments.iter().find(|argument| parameter(argument).is_none());
-        Ocf {
+        OcfAgent {
             path: [OCF_ROOT, "resource.d", provider, agent].iter().collect(),
             environment: base.with(fixed.chain(resource.arguments.iter().filter_map(parameter))),
             arguments: bad.map_or(Ok(()), |bad| Err(InvalidOcfArgument { argument: bad.clone() })),
@@ -86,7 +92,7 @@ impl Ocf {
         self.stated().await;
     }
 
-    async fn stated(&self) -> Stated {
+    async fn stated(&self) -> DeclaredTiming {
         let mut known = self.stated.lock().await;
         if known.is_none_or(|(stated, read)| stated.is_none() && read.elapsed() >= METADATA_AGAIN) {
             *known = Some((self.read_metadata().await, Instant::now()));
@@ -95,9 +101,9 @@ impl Ocf {
     }
 
     /// Returns the agent's declared timeouts, falling back to `usual`.
-    pub async fn limits(&self, usual: Limits) -> Limits {
+    pub async fn limits(&self, usual: ActionTimeouts) -> ActionTimeouts {
         let stated = self.stated().await;
-        usual.overruled(stated.start, stated.stop, stated.monitor)
+        usual.with_overrides(stated.start, stated.stop, stated.monitor)
     }
 
     /// Returns the agent's declared monitor interval, if any.
@@ -105,15 +111,15 @@ impl Ocf {
         self.stated().await.interval
     }
 
-    async fn read_metadata(&self) -> Option<Stated> {
+    async fn read_metadata(&self) -> Option<DeclaredTiming> {
         // Metadata does not depend on the group's state, so do not wait for the group's lock.
-        let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &Turn::default()).await.ok()?;
-        Some(if finished.status.success() { timeouts(&finished.output.text()) } else { Stated::default() })
+        let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &ProcessLock::default()).await.ok()?;
+        Some(if finished.status.success() { timeouts(&finished.output.text()) } else { DeclaredTiming::default() })
     }
 
     /// Returns the declared parameters, or none if the metadata cannot be read.
-    pub async fn parameters(&self) -> Vec<Parameter> {
-        let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &Turn::default()).await;
+    pub async fn parameters(&self) -> Vec<OcfParameter> {
+        let finished = self.run("meta-data", METADATA_LIMIT, Duration::ZERO, &ProcessLock::default()).await;
         let finished = finished.ok().filter(|finished| finished.status.success());
         finished.map(|finished| parameters(&finished.output.text())).unwrap_or_default()
     }
@@ -123,12 +129,14 @@ impl Ocf {
         action: &str,
         deadline: Duration,
         interval: Duration,
-        turn: &Turn,
-    ) -> Result<Finished, CallError> {
+        turn: &ProcessLock,
+    ) -> Result<FinishedProcess, CallError> {
         let limit = ("OCF_RESKEY_CRM_meta_timeout".to_owned(), deadline.as_millis().to_string());
         let interval = ("OCF_RESKEY_CRM_meta_interval".to_owned(), interval.as_millis().to_string());
         let environment = self.environment.with([limit, interval]).pairs().to_vec();
-        Call { program: self.path.clone(), arguments: vec![action.into()], environment, deadline }.run(turn).await
+        ProgramCall { program: self.path.clone(), arguments: vec![action.into()], environment, deadline }
+            .run(turn)
+            .await
     }
 
     /// Runs `monitor` and interprets its exit code:
@@ -139,22 +147,23 @@ impl Ocf {
     /// - 5 and 6 (not installed, not configured): stopped, unless the resource was running. Then it is degraded,
     ///   because treating it as stopped could mount its disk on two nodes.
     /// - Anything else: failed, and needs a stop.
-    pub async fn status(&self, limits: &Limits, turn: &Turn) -> State {
+    pub async fn status(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> AgentStatus {
         // An interval of zero marks an initial probe.
         let again = self.runs.load(Relaxed);
         let interval = if again { self.interval().await.unwrap_or(USUAL_INTERVAL) } else { Duration::ZERO };
         let finished = match self.run("monitor", limits.monitor, interval, turn).await {
             Ok(finished) => finished,
-            Err(error) if error.is_absent() => return State::Absent(error.to_string()),
-            Err(error) => return State::Unknown(format!("monitor failed: {error}")),
+            Err(error) if error.is_absent() => return AgentStatus::Absent(error.to_string()),
+            Err(error) => return AgentStatus::Unknown(format!("monitor failed: {error}")),
         };
-        let words = || format!("monitor ended with {}{}", exit_words(finished.status), finished.output.said());
+        let words =
+            || format!("monitor ended with {}{}", describe_exit(finished.status), finished.output.error_suffix());
         let state = match finished.status.code() {
-            Some(0 | 8) => State::Running,
-            Some(190 | 191) => State::Degraded(words()),
-            Some(5 | 6) if again => return State::Degraded(words()),
-            Some(5..=7) => return State::Stopped,
-            _ => return State::Halfway(words()),
+            Some(0 | 8) => AgentStatus::Running,
+            Some(190 | 191) => AgentStatus::Degraded(words()),
+            Some(5 | 6) if again => return AgentStatus::Degraded(words()),
+            Some(5..=7) => return AgentStatus::Stopped,
+            _ => return AgentStatus::Partial(words()),
         };
         self.runs.store(true, Relaxed);
         state
@@ -171,19 +180,26 @@ impl Ocf {
     /// Returns the reason why a start would fail.
     pub async fn validate(&self, deadline: Duration) -> Result<(), startable::PreflightError> {
         self.arguments.clone()?;
-        let answer = self.run("validate-all", deadline, Duration::ZERO, &Turn::default()).await;
-        startable::judge(&format!("{} validate-all", self.path.display()), answer, |code| matches!(code, 0 | 3 | 7 | 8))
+        let answer = self.run("validate-all", deadline, Duration::ZERO, &ProcessLock::default()).await;
+        startable::config_test_result(&format!("{} validate-all", self.path.display()), answer, |code| {
+            matches!(code, 0 | 3 | 7 | 8)
+        })
     }
 
     /// Starts or stops the resource.
     ///
     /// # Errors
     /// Fails if the agent reports failure, cannot be run or times out.
-    pub async fn act(&self, action: Action, limits: &Limits, turn: &Turn) -> Result<Started, Failure> {
-        self.arguments.clone().map_err(|error| Failure::from(error.to_string()))?;
+    pub async fn act(
+        &self,
+        action: AgentAction,
+        limits: &ActionTimeouts,
+        turn: &ProcessLock,
+    ) -> Result<ActionOutput, ActionFailure> {
+        self.arguments.clone().map_err(|error| ActionFailure::from(error.to_string()))?;
         let finished = self.run(action.word(), action.limit(limits), Duration::ZERO, turn).await;
-        let done = judge(action, finished.map_err(|why| Failure::of(action, &why))?)?;
-        self.runs.store(action == Action::Start, Relaxed);
+        let done = judge(action, finished.map_err(|why| ActionFailure::of(action, &why))?)?;
+        self.runs.store(action == AgentAction::Start, Relaxed);
         Ok(done)
     }
 }
@@ -198,8 +214,8 @@ fn instance(group: &str, word: &str) -> String {
 }
 
 /// Finds `<action name="start" timeout="20s" ...>` without an XML reader: the metadata are one flat list.
-fn timeouts(xml: &str) -> Stated {
-    let mut stated = Stated::default();
+fn timeouts(xml: &str) -> DeclaredTiming {
+    let mut stated = DeclaredTiming::default();
     for tag in xml.split("<action").skip(1).filter_map(|rest| rest.split('>').next()) {
         let value = attribute(tag, "timeout").and_then(duration);
         if attribute(tag, "name") == Some("monitor") {
@@ -218,12 +234,12 @@ fn timeouts(xml: &str) -> Stated {
     stated
 }
 
-fn parameters(xml: &str) -> Vec<Parameter> {
+fn parameters(xml: &str) -> Vec<OcfParameter> {
     let parameter = |element: &str| {
         let (tag, body) = element.split_once('>')?;
         let default = body.split_once("<content").and_then(|(_, content)| attribute(content, "default"));
         let required = attribute(tag, "required") == Some("1") && default.is_none_or(str::is_empty);
-        Some(Parameter { name: attribute(tag, "name")?.to_owned(), required })
+        Some(OcfParameter { name: attribute(tag, "name")?.to_owned(), required })
     };
     xml.replace('\n', " ").split("<parameter").skip(1).filter_map(parameter).collect()
 }

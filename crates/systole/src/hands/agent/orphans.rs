@@ -2,7 +2,7 @@
 //! them would fail. Daemons that a completed start left running are not affected.
 
 use crate::machine::family;
-use crate::machine::family::Kin;
+use crate::machine::family::ProcessStat;
 use rustix::process::{Pid, Signal};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -13,7 +13,7 @@ const PLACE: &str = "agents";
 static RUNNING: OnceLock<PathBuf> = OnceLock::new();
 
 /// Kills the agents of the previous incarnation, and starts recording those of this one.
-pub fn end(run_dir: &Path) {
+pub fn kill_previous(run_dir: &Path) {
     if RUNNING.get().is_some() {
         // The recorded agents belong to this incarnation.
         return;
@@ -21,15 +21,15 @@ pub fn end(run_dir: &Path) {
     let place = run_dir.join(PLACE);
     // If this fails, agents still run but are not recorded.
     let _ = std::fs::create_dir(&place);
-    end_noted(&place);
+    kill_recorded(&place);
     let _ = RUNNING.set(place);
 }
 
-fn end_noted(place: &Path) {
+fn kill_recorded(place: &Path) {
     for file in std::fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()) {
         let pid = file.file_name().and_then(|name| name.to_str()?.parse().ok());
-        let same = |kin: &Kin| std::fs::read_to_string(&file).is_ok_and(|text| text == kin.started.to_string());
-        if let Some(leader) = pid.and_then(Kin::of).filter(same).and_then(|kin| Pid::from_raw(kin.pid)) {
+        let same = |kin: &ProcessStat| std::fs::read_to_string(&file).is_ok_and(|text| text == kin.started.to_string());
+        if let Some(leader) = pid.and_then(ProcessStat::of).filter(same).and_then(|kin| Pid::from_raw(kin.pid)) {
             family::signal(leader, Signal::KILL);
         }
         let _ = std::fs::remove_file(&file);
@@ -38,20 +38,21 @@ fn end_noted(place: &Path) {
 
 /// The record of a running agent, removed on drop.
 #[derive(Debug)]
-pub struct Noted(Option<PathBuf>);
+pub struct AgentPidFile(Option<PathBuf>);
 
-impl Noted {
+impl AgentPidFile {
     /// Records the leader of a process group. Errors are ignored.
-    pub fn new(leader: Option<Pid>) -> Noted {
-        let file = RUNNING.get().zip(leader.and_then(|pid| Kin::of(pid.as_raw_pid()))).and_then(|(place, kin)| {
-            let file = place.join(kin.pid.to_string());
-            std::fs::write(&file, kin.started.to_string()).ok().map(|()| file)
-        });
-        Noted(file)
+    pub fn new(leader: Option<Pid>) -> AgentPidFile {
+        let file =
+            RUNNING.get().zip(leader.and_then(|pid| ProcessStat::of(pid.as_raw_pid()))).and_then(|(place, kin)| {
+                let file = place.join(kin.pid.to_string());
+                std::fs::write(&file, kin.started.to_string()).ok().map(|()| file)
+            });
+        AgentPidFile(file)
     }
 }
 
-impl Drop for Noted {
+impl Drop for AgentPidFile {
     fn drop(&mut self) {
         if let Some(file) = &self.0 {
             let _ = std::fs::remove_file(file);
@@ -67,17 +68,17 @@ mod tests {
     use std::process::{Command, Stdio};
 
     #[test]
-    fn what_a_killed_life_was_running_is_ended_and_nobody_else() {
+    fn orphans_are_killed_but_reused_pids_are_not() {
         let room = tempfile::tempdir().unwrap();
         // A process left by a failed test must not keep the test runner's output open.
         let mut sleep = Command::new("sleep");
         sleep.arg("1000").process_group(0).stdout(Stdio::null()).stderr(Stdio::null());
         let mut sleepers = [(); 2].map(|()| sleep.spawn().unwrap());
         for (sleeper, late) in sleepers.iter().zip([0, 1]) {
-            let kin = Kin::of(i32::try_from(sleeper.id()).unwrap()).unwrap();
+            let kin = ProcessStat::of(i32::try_from(sleeper.id()).unwrap()).unwrap();
             std::fs::write(room.path().join(kin.pid.to_string()), (kin.started + late).to_string()).unwrap();
         }
-        end_noted(room.path());
+        kill_recorded(room.path());
         assert_eq!(sleepers[0].wait().unwrap().signal(), Some(Signal::KILL.as_raw()));
         assert!(sleepers[1].try_wait().unwrap().is_none(), "its number is used again by another one");
         assert_eq!(std::fs::read_dir(room.path()).unwrap().count(), 0);

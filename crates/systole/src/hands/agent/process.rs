@@ -4,12 +4,12 @@
 //! the process and its descendants, and holds the group's lock until they have exited. So the next job never overlaps
 //! with the previous one.
 
-use crate::hands::agent::capture::Capture;
+use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::orphans::Noted;
+use crate::hands::agent::orphans::AgentPidFile;
 use crate::hands::agent::trusted;
 use crate::machine::family;
-use crate::machine::family::Leftover;
+use crate::machine::family::LeftoverGroup;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal};
 use std::convert::Infallible;
@@ -25,15 +25,15 @@ use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 
 /// How long to wait for an exit after SIGKILL. Only a process stuck in the kernel takes longer.
-pub const BURIAL: Duration = Duration::from_secs(5);
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before retrying a spawn that failed for lack of resources.
-const AGAIN: Duration = Duration::from_millis(200);
+const SPAWN_RETRY: Duration = Duration::from_millis(200);
 
 /// A lock that lets only one agent process of a group run at a time.
 #[derive(Debug, Clone, Default)]
-pub struct Turn(Arc<Mutex<()>>);
+pub struct ProcessLock(Arc<Mutex<()>>);
 
-impl Turn {
+impl ProcessLock {
     /// Waits until no agent process of the group is running.
     pub async fn wait(&self) {
         drop(self.0.lock().await);
@@ -41,11 +41,11 @@ impl Turn {
 }
 
 /// Receives the output of a process in pieces, while it runs.
-pub type Tap = Box<dyn FnMut(&[u8]) + Send>;
+pub type OutputTap = Box<dyn FnMut(&[u8]) + Send>;
 
 /// A program to run, with its arguments, environment and timeout.
 #[derive(Debug, Clone)]
-pub struct Call {
+pub struct ProgramCall {
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
     /// The whole environment; nothing is inherited.
@@ -56,11 +56,11 @@ pub struct Call {
 
 /// A process that ended by itself.
 #[derive(Debug)]
-pub struct Finished {
+pub struct FinishedProcess {
     pub status: ExitStatus,
-    pub output: Capture,
+    pub output: OutputCapture,
     /// Surviving members of the process group, such as a daemon that the program started.
-    pub left: Option<Leftover>,
+    pub left: Option<LeftoverGroup>,
 }
 
 /// The reason why a program did not run to completion.
@@ -68,27 +68,27 @@ pub struct Finished {
 pub enum CallError {
     #[error("cannot run {program}: {error}")]
     Spawn { program: String, error: std::io::Error },
-    #[error("{program} timed out after {after:?} and was killed{}", .output.said())]
-    Deadline { program: String, after: Duration, output: Capture },
-    #[error("{program} exited during start-up with {}{}", exit_words(*status), .output.said())]
-    Ended { program: String, status: ExitStatus, output: Capture },
+    #[error("{program} timed out after {after:?} and was killed{}", .output.error_suffix())]
+    Deadline { program: String, after: Duration, output: OutputCapture },
+    #[error("{program} exited during start-up with {}{}", describe_exit(*status), .output.error_suffix())]
+    Ended { program: String, status: ExitStatus, output: OutputCapture },
     #[error("waiting for {program} failed: {error}")]
     Wait { program: String, error: std::io::Error },
 }
 
 /// A program that ran and reported failure.
 #[derive(Debug, thiserror::Error)]
-#[error("{program} failed with {}{output}", exit_words(*status))]
+#[error("{program} failed with {}{output}", describe_exit(*status))]
 pub struct ExitFailure {
     program: String,
     status: ExitStatus,
     output: String,
 }
 
-impl Finished {
+impl FinishedProcess {
     /// Describes this run of `program` as a failure, with its last lines of output.
     pub fn failure(&self, program: impl std::fmt::Display) -> ExitFailure {
-        ExitFailure { program: program.to_string(), status: self.status, output: self.output.said() }
+        ExitFailure { program: program.to_string(), status: self.status, output: self.output.error_suffix() }
     }
 }
 
@@ -100,29 +100,33 @@ impl CallError {
     }
 }
 
-impl Call {
+impl ProgramCall {
     /// Creates a call whose environment has only `PATH` and `LANG`.
-    pub fn plain(program: PathBuf, arguments: impl IntoIterator<Item: Into<OsString>>, deadline: Duration) -> Call {
+    pub fn plain(
+        program: PathBuf,
+        arguments: impl IntoIterator<Item: Into<OsString>>,
+        deadline: Duration,
+    ) -> ProgramCall {
         let environment = vec![("PATH".to_owned(), PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
-        Call { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
+        ProgramCall { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
     }
 
     /// Runs the program to completion. A non-zero exit code is not an error. Dropping the future kills the process and
     /// all its descendants.
-    pub async fn run(self, turn: &Turn) -> Result<Finished, CallError> {
+    pub async fn run(self, turn: &ProcessLock) -> Result<FinishedProcess, CallError> {
         self.run_tapped(turn, None).await
     }
 
-    /// Like [`Call::run`]. The tap may miss what the process prints just before it ends.
-    pub async fn run_tapped(self, turn: &Turn, tap: Option<Tap>) -> Result<Finished, CallError> {
-        let attend = |mut process: Process, mut tell| async move {
+    /// Like [`ProgramCall::run`]. The tap may miss what the process prints just before it ends.
+    pub async fn run_tapped(self, turn: &ProcessLock, tap: Option<OutputTap>) -> Result<FinishedProcess, CallError> {
+        let attend = |mut process: SupervisedProcess, mut tell| async move {
             process.tap = tap;
-            let _noted = Noted::new(process.group);
+            let _noted = AgentPidFile::new(process.group);
             let ended = process.wait(std::future::pending::<Infallible>(), &mut tell).await;
-            let finished = ended.map(|End::Exit(status, output)| {
-                let left = process.group.and_then(Leftover::find);
+            let finished = ended.map(|WaitOutcome::Exit(status, output)| {
+                let left = process.group.and_then(LeftoverGroup::find);
                 keep_open(process.pipe);
-                Finished { status, output, left }
+                FinishedProcess { status, output, left }
             });
             drop(process.turn);
             let _ = tell.send(finished);
@@ -132,19 +136,23 @@ impl Call {
 
     /// Starts a service that stays in the foreground, and returns when `ready` does, which is given its process id. Dropping the
     /// future before that kills the service. After that it is only reaped when it ends.
-    pub async fn run_until<R>(self, turn: &Turn, ready: impl FnOnce(i32) -> R + Send + 'static) -> Result<(), CallError>
+    pub async fn run_until<R>(
+        self,
+        turn: &ProcessLock,
+        ready: impl FnOnce(i32) -> R + Send + 'static,
+    ) -> Result<(), CallError>
     where
         R: Future<Output = ()> + Send + 'static,
     {
-        let attend = |mut process: Process, mut tell| async move {
+        let attend = |mut process: SupervisedProcess, mut tell| async move {
             let result = process.wait(ready(Pid::as_raw(process.group)), &mut tell).await.and_then(|end| match end {
-                End::Ready(()) => Ok(()),
-                End::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
+                WaitOutcome::Ready(()) => Ok(()),
+                WaitOutcome::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
             });
             drop(process.turn);
             // The caller was cancelled just as the service became ready, so kill the service.
             if let Err(Ok(())) = tell.send(result) {
-                bury(&mut process.child).await;
+                kill_and_reap(&mut process.child).await;
             }
             keep_open(process.pipe);
             let _ = process.child.wait().await;
@@ -154,8 +162,8 @@ impl Call {
 
     async fn in_task<T: Send + 'static, F: Future<Output = ()> + Send>(
         self,
-        turn: &Turn,
-        attend: impl FnOnce(Process, Tell<T>) -> F + Send + 'static,
+        turn: &ProcessLock,
+        attend: impl FnOnce(SupervisedProcess, ResultSender<T>) -> F + Send + 'static,
     ) -> Result<T, CallError> {
         let turn = Arc::clone(&turn.0).lock_owned().await;
         let (program, (tell, told)) = (self.program.display().to_string(), oneshot::channel());
@@ -169,14 +177,18 @@ impl Call {
     }
 
     /// Spawns the process on a blocking thread, because the program's file system may hang. A process that appears
-    /// after the timeout is killed; the group's lock is held for up to `BURIAL` to wait for it.
-    async fn begin<T>(self, turn: OwnedMutexGuard<()>, mut tell: Tell<T>) -> Option<(Process, Tell<T>)> {
+    /// after the timeout is killed; the group's lock is held for up to `KILL_TIMEOUT` to wait for it.
+    async fn begin<T>(
+        self,
+        turn: OwnedMutexGuard<()>,
+        mut tell: ResultSender<T>,
+    ) -> Option<(SupervisedProcess, ResultSender<T>)> {
         let (program, deadline) = (self.program.display().to_string(), self.deadline);
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
         let error = tokio::select! {
             started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
                 Ok((child, pipe)) => {
-                    return Some((Process { group: group_of(&child), child, pipe, program, deadline, turn, tap: None }, tell));
+                    return Some((SupervisedProcess { group: group_of(&child), child, pipe, program, deadline, turn, tap: None }, tell));
                 }
                 Err(error) => {
                     drop(turn);
@@ -191,11 +203,11 @@ impl Call {
         let _ = tell.send(Err(CallError::Spawn { program, error }));
         let mut late = Box::pin(async move {
             if let Ok(Ok((mut child, _))) = starting.await {
-                bury(&mut child).await;
+                kill_and_reap(&mut child).await;
             }
         });
         // The file system may hang for ever, and the group's next job must not.
-        if timeout(BURIAL, &mut late).await.is_err() {
+        if timeout(KILL_TIMEOUT, &mut late).await.is_err() {
             tokio::spawn(late);
         }
         drop(turn);
@@ -209,9 +221,9 @@ impl Call {
             match self.spawn() {
                 Err(error)
                     if full.map(Errno::raw_os_error).contains(&error.raw_os_error().unwrap_or_default())
-                        && begun.elapsed() + AGAIN < self.deadline =>
+                        && begun.elapsed() + SPAWN_RETRY < self.deadline =>
                 {
-                    std::thread::sleep(AGAIN);
+                    std::thread::sleep(SPAWN_RETRY);
                 }
                 started => return started,
             }
@@ -233,28 +245,32 @@ impl Call {
     }
 }
 
-type Tell<T> = oneshot::Sender<Result<T, CallError>>;
+type ResultSender<T> = oneshot::Sender<Result<T, CallError>>;
 
 /// A running process and the group lock that it holds.
-struct Process {
+struct SupervisedProcess {
     child: Child,
     group: Option<Pid>,
     pipe: Receiver,
     program: String,
     deadline: Duration,
     turn: OwnedMutexGuard<()>,
-    tap: Option<Tap>,
+    tap: Option<OutputTap>,
 }
 
-enum End<R> {
+enum WaitOutcome<R> {
     Ready(R),
-    Exit(ExitStatus, Capture),
+    Exit(ExitStatus, OutputCapture),
 }
 
-impl Process {
+impl SupervisedProcess {
     /// Waits for the process to exit or for `ready`. Kills it on timeout, or if the caller is cancelled.
-    async fn wait<R, T>(&mut self, ready: impl Future<Output = R>, tell: &mut Tell<T>) -> Result<End<R>, CallError> {
-        let (program, mut output) = (self.program.clone(), Capture::default());
+    async fn wait<R, T>(
+        &mut self,
+        ready: impl Future<Output = R>,
+        tell: &mut ResultSender<T>,
+    ) -> Result<WaitOutcome<R>, CallError> {
+        let (program, mut output) = (self.program.clone(), OutputCapture::default());
         let take = |bytes: &[u8]| {
             output.push(bytes);
             if let Some(tap) = &mut self.tap {
@@ -266,14 +282,14 @@ impl Process {
             () = tell.closed() => None,
             // An agent that floods its pipe exhausts the task's cooperative budget, but `timeout` still fires.
             exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, take)) => exit.ok(),
-            ready = ready => return Ok(End::Ready(ready)),
+            ready = ready => return Ok(WaitOutcome::Ready(ready)),
         };
         if exit.is_none() {
-            bury(&mut self.child).await;
+            kill_and_reap(&mut self.child).await;
         }
         drain_now(&self.pipe, &mut output);
         match exit {
-            Some(Ok(status)) => Ok(End::Exit(status, output)),
+            Some(Ok(status)) => Ok(WaitOutcome::Exit(status, output)),
             Some(Err(error)) => Err(CallError::Wait { program, error }),
             None => Err(CallError::Deadline { program, after: self.deadline, output }),
         }
@@ -300,7 +316,7 @@ async fn watch(child: &mut Child, pipe: &mut Receiver, mut take: impl FnMut(&[u8
 }
 
 /// Reads buffered output without waiting. The amount is bounded because a daemon may keep writing.
-fn drain_now(pipe: &Receiver, output: &mut Capture) {
+fn drain_now(pipe: &Receiver, output: &mut OutputCapture) {
     let mut buffer = [0u8; 16 * 1024];
     for _ in 0..8 {
         match pipe.try_read(&mut buffer) {
@@ -323,12 +339,12 @@ fn keep_open(pipe: Receiver) {
     let _ = reader.spawn();
 }
 
-async fn bury(child: &mut Child) {
+async fn kill_and_reap(child: &mut Child) {
     if let Some(group) = group_of(child) {
         family::signal(group, Signal::KILL);
     }
     let _ = child.start_kill();
-    let _ = timeout(BURIAL, child.wait()).await;
+    let _ = timeout(KILL_TIMEOUT, child.wait()).await;
 }
 
 /// Whether the process was killed by a signal from outside, as opposed to a crash such as SIGSEGV.
@@ -339,7 +355,7 @@ pub fn was_killed(status: ExitStatus) -> bool {
 }
 
 /// Formats an exit status to follow "failed with": `exit code 1` or `signal 9`.
-pub fn exit_words(status: ExitStatus) -> String {
+pub fn describe_exit(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),

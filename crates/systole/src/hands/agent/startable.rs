@@ -6,10 +6,10 @@
 mod settings;
 
 use super::ocf::InvalidOcfArgument;
-use super::process::{Call, CallError, ExitFailure, Finished, Turn};
-use super::{Agent, Kind, trusted};
+use super::process::{CallError, ExitFailure, FinishedProcess, ProcessLock, ProgramCall};
+use super::{AgentKind, ServiceAgent, trusted};
 use crate::hands::native::apache::LayoutError;
-pub use settings::question;
+pub use settings::config_test;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
@@ -47,18 +47,18 @@ pub enum PreflightError {
 
 /// Dependencies that earlier members provide. A standby lacks them, so errors that mention them are ignored.
 #[derive(Debug, Clone, Default)]
-pub struct Missing {
+pub struct AbsentDependencies {
     /// Addresses, and directories where a disk will be mounted.
     pub names: Vec<String>,
     /// Whether there is a disk with an unknown mount point, which could explain any error.
     pub anything: bool,
 }
 
-impl Missing {
+impl AbsentDependencies {
     /// Adds the disk, if any, that the resource `word` provides.
     pub fn add(&mut self, word: &str) {
-        match Disk::of(word) {
-            Some(Disk { directory: Some(directory), .. }) => self.names.push(directory),
+        match StorageResource::of(word) {
+            Some(StorageResource { directory: Some(directory), .. }) => self.names.push(directory),
             Some(_) => self.anything = true,
             None => {}
         }
@@ -71,7 +71,7 @@ impl Missing {
 
 /// A storage resource, with its device and mount point if they are known.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-struct Disk {
+struct StorageResource {
     device: Option<String>,
     directory: Option<String>,
 }
@@ -80,15 +80,15 @@ struct Disk {
 const DISKS: [&str; 12] =
     ["drbd", "linstor", "lvm", "raid", "mdraid", "mdadm", "iscsi", "zfs", "zpool", "serveraid", "linuxscsi", "icp"];
 
-impl Disk {
+impl StorageResource {
     /// Recognises a storage resource from its spelling in haresources.
-    fn of(word: &str) -> Option<Disk> {
+    fn of(word: &str) -> Option<StorageResource> {
         let (name, rest) = word.split_once("::").unwrap_or((word, ""));
         let name = name.rsplit([':', '/']).next().unwrap_or_default();
         if let Some(unit) = name.strip_suffix(".mount") {
             // Reverse systemd's path escaping, unless the path itself contains dashes.
             let directory = (!unit.contains('\\')).then(|| format!("/{}", unit.replace('-', "/")));
-            return Some(Disk { device: None, directory });
+            return Some(StorageResource { device: None, directory });
         }
         if name == "Filesystem" {
             let arguments: Vec<&str> = rest.split("::").collect();
@@ -97,10 +97,10 @@ impl Disk {
                 let value = named.or_else(|| arguments.get(place).copied().filter(|value| !value.contains('=')));
                 value.filter(|value| !value.is_empty()).map(str::to_owned)
             };
-            return Some(Disk { device: argument(0, "device"), directory: argument(1, "directory") });
+            return Some(StorageResource { device: argument(0, "device"), directory: argument(1, "directory") });
         }
         let name = name.to_lowercase();
-        DISKS.iter().any(|disk| name.starts_with(disk)).then(Disk::default)
+        DISKS.iter().any(|disk| name.starts_with(disk)).then(StorageResource::default)
     }
 
     /// Returns the device node, or `None` for a network file system.
@@ -116,7 +116,7 @@ impl Disk {
         }
     }
 
-    fn is_there(&self, missing: &Missing) -> Result<(), PreflightError> {
+    fn is_there(&self, missing: &AbsentDependencies) -> Result<(), PreflightError> {
         // An earlier member may create the device.
         if let Some(file) = self.file().filter(|file| !missing.anything && !file.exists()) {
             return Err(PreflightError::NoDevice(file));
@@ -131,32 +131,32 @@ impl Disk {
     }
 }
 
-impl Agent {
+impl ServiceAgent {
     /// Checks whether the service could start, without starting it.
     ///
     /// # Errors
     /// Returns the reason why a start would fail.
-    pub async fn startable(&self, missing: &Missing) -> Result<(), PreflightError> {
+    pub async fn preflight(&self, missing: &AbsentDependencies) -> Result<(), PreflightError> {
         let limit = self.limits().await.monitor;
-        if let Some(disk) = Disk::of(&self.word) {
+        if let Some(disk) = StorageResource::of(&self.word) {
             disk.is_there(missing)?;
         }
         let asked = match &self.kind {
-            Kind::Script(script) => {
-                there(&script.path)?;
+            AgentKind::Script(script) => {
+                check_executable(&script.path)?;
                 let name = script.path.file_name().unwrap_or_default().to_string_lossy();
-                match settings::question_of_name(&name, limit) {
-                    Some(question) => ask(question).await,
+                match settings::config_test_by_name(&name, limit) {
+                    Some(question) => run_config_test(question).await,
                     None => Ok(()),
                 }
             }
-            Kind::Ocf(ocf) => {
-                there(ocf.path())?;
+            AgentKind::Ocf(ocf) => {
+                check_executable(ocf.path())?;
                 ocf.validate(limit).await
             }
-            Kind::Systemd(unit) => unit.startable(limit).await,
-            Kind::Apache(apache) => match apache.question(limit).await {
-                Ok(question) => ask(question).await,
+            AgentKind::Systemd(unit) => unit.preflight(limit).await,
+            AgentKind::Apache(apache) => match apache.config_test(limit).await {
+                Ok(question) => run_config_test(question).await,
                 Err(error) => Err(error.into()),
             },
         };
@@ -165,7 +165,7 @@ impl Agent {
 }
 
 /// Checks that a program exists, is safe to run as root, and has its interpreter.
-pub fn there(path: &Path) -> Result<(), PreflightError> {
+pub fn check_executable(path: &Path) -> Result<(), PreflightError> {
     trusted(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => PreflightError::NoProgram(path.to_owned()),
         _ => PreflightError::Call(CallError::Spawn { program: path.display().to_string(), error }),
@@ -189,16 +189,16 @@ fn interpreter(script: &Path) -> Option<String> {
 ///
 /// # Errors
 /// Fails if the program is missing or exits with an error.
-pub async fn ask(question: Call) -> Result<(), PreflightError> {
+pub async fn run_config_test(question: ProgramCall) -> Result<(), PreflightError> {
     let program = question.program.display().to_string();
     // Bypass the group's lock, so that a failover never waits for this check.
-    judge(&program, question.run(&Turn::default()).await, |code| code == 0)
+    config_test_result(&program, question.run(&ProcessLock::default()).await, |code| code == 0)
 }
 
 /// Interprets the result of a configuration test. `well` selects the exit codes that pass.
-pub fn judge(
+pub fn config_test_result(
     program: &str,
-    answer: Result<Finished, CallError>,
+    answer: Result<FinishedProcess, CallError>,
     well: impl Fn(i32) -> bool,
 ) -> Result<(), PreflightError> {
     match answer {

@@ -12,45 +12,45 @@ mod stop;
 mod watch;
 mod whole;
 
-use super::{Action, Failure, Limits, Started, State};
+use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus};
 use crate::hands::task::Locked;
-use crate::seldom::Window;
-pub use bus::Bus;
+use crate::seldom::SlidingWindow;
+pub use bus::SystemdBus;
 use bus::within;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_core::Retries;
+use systole_core::RetryLimit;
 use systole_sys::wait::wall_ms;
 use tokio::time::timeout;
-pub use watch::Tell;
-use whole::Whole;
+pub use watch::StateCallback;
+use whole::UnitTree;
 
 /// The timeout of a query whose result is optional.
-const ASKED: Duration = Duration::from_secs(1);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A systemd unit that Systole manages.
 #[derive(Debug)]
-pub struct Unit {
+pub struct SystemdUnit {
     pub(super) name: String,
-    bus: Bus,
+    bus: SystemdBus,
     /// How many automatic restarts by systemd are tolerated.
-    retries: Retries,
+    retries: RetryLimit,
     /// The times of recent automatic restarts.
-    restarts: Locked<Window>,
+    restarts: Locked<SlidingWindow>,
     /// Units that got stuck starting or stopping. They are assumed to ignore SIGTERM.
     hung: Locked<BTreeSet<String>>,
     /// The time of its last start by this daemon, in milliseconds since 1970.
     started_ms: Locked<u64>,
 }
 
-impl Unit {
+impl SystemdUnit {
     /// Creates the unit. As in systemctl, a name without a suffix means a service.
-    pub fn new(name: &str, bus: Bus) -> Unit {
+    pub fn new(name: &str, bus: SystemdBus) -> SystemdUnit {
         let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
-        Unit {
+        SystemdUnit {
             name,
             bus,
-            retries: Retries::default(),
+            retries: RetryLimit::default(),
             restarts: Locked::default(),
             hung: Locked::default(),
             started_ms: Locked::default(),
@@ -58,15 +58,15 @@ impl Unit {
     }
 
     /// Sets how many automatic restarts by systemd are tolerated.
-    pub fn allow(&mut self, retries: Retries) {
+    pub fn allow(&mut self, retries: RetryLimit) {
         self.retries = retries;
     }
 
     /// Returns the combined state of the unit and its worker units.
-    pub async fn status(&self, limits: &Limits) -> State {
-        match within(limits.monitor, self.bus.keeping(&self.name, Whole::of(&self.bus, &self.name))).await {
+    pub async fn status(&self, limits: &ActionTimeouts) -> AgentStatus {
+        match within(limits.monitor, self.bus.with_unit_loaded(&self.name, UnitTree::of(&self.bus, &self.name))).await {
             Ok(whole) => whole.state(),
-            Err(error) => State::Unknown(error.to_string()),
+            Err(error) => AgentStatus::Unknown(error.to_string()),
         }
     }
 
@@ -74,30 +74,30 @@ impl Unit {
     pub async fn is_enabled(&self) -> bool {
         let asked =
             async { self.bus.manager().await?.call::<_, _, String>("GetUnitFileState", &self.name.as_str()).await };
-        within(ASKED, asked).await.is_ok_and(|state| state.starts_with("enabled"))
+        within(QUERY_TIMEOUT, asked).await.is_ok_and(|state| state.starts_with("enabled"))
     }
 
     /// Starts or stops the unit and waits for the result.
     ///
     /// # Errors
     /// Fails if systemd is unreachable, the job fails or times out, or a start leaves nothing running.
-    pub async fn act(&self, action: Action, limits: &Limits) -> Result<Started, Failure> {
+    pub async fn act(&self, action: AgentAction, limits: &ActionTimeouts) -> Result<ActionOutput, ActionFailure> {
         let work = async {
             match action {
-                Action::Stop => self.stop(limits.monitor).await,
-                Action::Start | Action::Status => start::start(&self.bus, &self.name).await,
+                AgentAction::Stop => self.stop(limits.monitor).await,
+                AgentAction::Start | AgentAction::Status => start::start(&self.bus, &self.name).await,
             }
         };
         let (word, name) = (action.word(), &self.name);
-        if action == Action::Start {
+        if action == AgentAction::Start {
             *self.started_ms.lock() = wall_ms();
         }
         let mut failure = match within(action.limit(limits), work).await {
-            Ok(None) => return Ok(Started::default()),
-            Ok(Some(Failure { why, killed })) => Failure { why: format!("{word} of {name} {why}"), killed },
-            Err(why) => Failure::from(format!("{word} of {name} failed: {why}")),
+            Ok(None) => return Ok(ActionOutput::default()),
+            Ok(Some(ActionFailure { why, killed })) => ActionFailure { why: format!("{word} of {name} {why}"), killed },
+            Err(why) => ActionFailure::from(format!("{word} of {name} failed: {why}")),
         };
-        if action == Action::Start {
+        if action == AgentAction::Start {
             failure.why += &self.journal_since_start().await;
         }
         Err(failure)
@@ -110,7 +110,7 @@ impl Unit {
 
     /// Stops the unit. Hung units are killed first and get `patience` to exit, because they ignore SIGTERM and their
     /// stop timeout may be infinite.
-    async fn stop(&self, patience: Duration) -> zbus::Result<Option<Failure>> {
+    async fn stop(&self, patience: Duration) -> zbus::Result<Option<ActionFailure>> {
         let hung = self.hung.lock().clone();
         let stop = stop::stop(&self.bus, &self.name);
         let result = if hung.is_empty() {

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::bridge::Begin;
+use crate::bridge::StartupMessage;
 use crate::hands::testing::{address, configuration};
 use std::path::Path;
 use std::sync::Arc;
@@ -10,34 +10,34 @@ use systole_core::{Event, LinkName};
 use tokio::sync::mpsc;
 
 /// One side: node `me` of alpha and beta with `groups` groups.
-fn side(me: &str, groups: usize) -> (Arc<Comparing>, mpsc::UnboundedReceiver<ToHeart>) {
+fn side(me: &str, groups: usize) -> (Arc<PeerExchange>, mpsc::UnboundedReceiver<ToHeart>) {
     // The directory may vanish, because an empty history writes nothing.
     side_in(tempfile::tempdir().unwrap().path(), me, groups)
 }
 
-fn side_in(dir: &Path, me: &str, groups: usize) -> (Arc<Comparing>, mpsc::UnboundedReceiver<ToHeart>) {
+fn side_in(dir: &Path, me: &str, groups: usize) -> (Arc<PeerExchange>, mpsc::UnboundedReceiver<ToHeart>) {
     let names = ["alpha", "beta"].map(|name| NodeName::new(name).unwrap());
     let group = |n: usize| vec![address(&format!("IPaddr2::10.9.{}.{}/24/eth0:0", n / 200, n % 200 + 1))];
     let mut configuration = configuration((0..groups).map(group).collect());
     (configuration.core.me, configuration.core.nodes) = (NodeName::new(me).unwrap(), names.to_vec());
     let (to_heart, said) = mpsc::unbounded_channel();
-    let begin = Begin { configuration, ..crate::hands::tests::begin(dir) };
-    let history = History::open(&begin, to_heart.clone(), mpsc::unbounded_channel().0);
-    (Arc::new(Comparing::new(&begin.configuration, to_heart, history)), said)
+    let begin = StartupMessage { configuration, ..crate::hands::tests::begin(dir) };
+    let history = EventHistory::open(&begin, to_heart.clone(), mpsc::unbounded_channel().0);
+    (Arc::new(PeerExchange::new(&begin.configuration, to_heart, history)), said)
 }
 
 /// Forwards the messages that `passes` accepts from one node to the other.
 fn carry(
     mut said: mpsc::UnboundedReceiver<ToHeart>,
     from: &str,
-    other: &Arc<Comparing>,
-    mut passes: impl FnMut(&Body) -> bool + Send + 'static,
+    other: &Arc<PeerExchange>,
+    mut passes: impl FnMut(&MessageBody) -> bool + Send + 'static,
 ) {
     let (from, other) = (NodeName::new(from).unwrap(), Arc::clone(other));
     tokio::spawn(async move {
         while let Some(ToHeart::Lines { body, .. }) = said.recv().await {
             if passes(&body) {
-                other.heard(from.clone(), body);
+                other.receive(from.clone(), body);
             }
         }
     });
@@ -51,12 +51,12 @@ async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
     tokio::spawn(crate::hands::clocks::watch(Arc::clone(&alpha), reporter));
     for (off, expected) in [(3_600_000, "the clock of beta is 1 h ahead of ours"), (0, "resolved")] {
         let Some(ToHeart::Lines { mut body, .. }) = of_beta.recv().await else { panic!("no answer") };
-        if let Body::Lines { text, .. } = &mut body {
+        if let MessageBody::Lines { text, .. } = &mut body {
             *text = (text.parse::<u64>().unwrap() + off).to_string();
         }
-        alpha.heard(NodeName::new("beta").unwrap(), body);
+        alpha.receive(NodeName::new("beta").unwrap(), body);
         let said = match reports.recv().await {
-            Some(crate::hands::work::Report::Mended(_)) => "resolved".to_owned(),
+            Some(crate::hands::work::TaskReport::Resolved(_)) => "resolved".to_owned(),
             other => format!("{other:?}"),
         };
         assert!(said.contains(expected), "{said}");
@@ -81,11 +81,11 @@ async fn lines_of_many_parts_come_over_a_lossy_network() {
     });
     let mut count = 0;
     carry(of_beta, "beta", &alpha, move |body| {
-        assert!(matches!(body, Body::Lines { text, .. } if text.len() <= PART));
+        assert!(matches!(body, MessageBody::Lines { text, .. } if text.len() <= PART));
         count += 1;
         count % 4 != 0
     });
-    let compared = alpha.ask_all().await;
+    let compared = alpha.fetch_configurations().await;
     let names: Vec<&str> = compared.nodes.keys().map(|node| node.as_str()).collect();
     assert_eq!((compared.me.as_str(), names.as_slice()), ("alpha", &["alpha", "beta"][..]));
     let counts: Vec<usize> = compared.nodes.values().map(|told| lines(Some(told))).collect();
@@ -93,13 +93,13 @@ async fn lines_of_many_parts_come_over_a_lossy_network() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_does_not_answer_is_said_so_and_what_nobody_asked_for_is_not_heeded() {
+async fn silent_peer_is_reported_and_unsolicited_response_is_ignored() {
     let ((alpha, of_alpha), (beta, _of_beta)) = (side("alpha", 1), side("beta", 1));
     carry(of_alpha, "alpha", &beta, |_| true);
     // A replayed response to an earlier request.
-    let recorded = Body::Lines { number: 7, part: 0, parts: 1, text: "[\"evil\"]".into() };
-    let asked = alpha.ask_all();
-    alpha.heard(NodeName::new("beta").unwrap(), recorded);
+    let recorded = MessageBody::Lines { number: 7, part: 0, parts: 1, text: "[\"evil\"]".into() };
+    let asked = alpha.fetch_configurations();
+    alpha.receive(NodeName::new("beta").unwrap(), recorded);
     let compared = asked.await;
     match &compared.nodes[&NodeName::new("beta").unwrap()] {
         Told::Unknown { why } => assert!(why.starts_with("beta does not answer"), "{why}"),
@@ -108,11 +108,11 @@ async fn who_does_not_answer_is_said_so_and_what_nobody_asked_for_is_not_heeded(
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_are_counted() {
+async fn responses_are_rate_limited() {
     let (beta, mut said) = side("beta", 1);
     let alpha = NodeName::new("alpha").unwrap();
     let mut ask = |times: usize| {
-        (0..times).for_each(|_| beta.heard(alpha.clone(), Body::AskLines { number: 1, part: 0 }));
+        (0..times).for_each(|_| beta.receive(alpha.clone(), MessageBody::AskLines { number: 1, part: 0 }));
         std::iter::from_fn(|| said.try_recv().ok()).count()
     };
     assert_eq!(ask(1000), ANSWERS.0);
@@ -120,7 +120,7 @@ async fn answers_are_counted() {
     tokio::time::advance(ANSWERS.1).await;
     assert_eq!(ask(10), 10);
     // A request for a part that does not exist is ignored.
-    beta.heard(alpha.clone(), Body::AskLines { number: 1, part: 99 });
+    beta.receive(alpha.clone(), MessageBody::AskLines { number: 1, part: 99 });
     assert!(said.try_recv().is_err());
 }
 
@@ -132,17 +132,17 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     let understands = Arc::new(std::sync::atomic::AtomicBool::new(true));
     let known = Arc::clone(&understands);
     carry(of_alpha, "alpha", &beta, move |body| {
-        let history = matches!(body, Body::AskLines { part: HISTORY.., .. });
+        let history = matches!(body, MessageBody::AskLines { part: HISTORY.., .. });
         !history || known.load(std::sync::atomic::Ordering::Relaxed)
     });
     carry(of_beta, "beta", &alpha, |_| true);
     let dead = |node: &str| Event::LinkDead { node: NodeName::new(node).unwrap(), link: LinkName("eth0".into()) };
-    (0..100).for_each(|at_ms| beta.history.told(at_ms * 1000, &dead("alpha").into()));
+    (0..100).for_each(|at_ms| beta.history.record(at_ms * 1000, &dead("alpha").into()));
     tokio::time::sleep(Duration::from_secs(5)).await;
-    alpha.history.told(7, &dead("beta").into());
+    alpha.history.record(7, &dead("beta").into());
     let told = alpha.histories(&[]).await;
     let entries = |node: &str| match &told[&NodeName::new(node).unwrap()] {
-        StoryOf::Told { entries, .. } => entries.clone(),
+        NodeHistory::Received { entries, .. } => entries.clone(),
         other => panic!("{other:?}"),
     };
     assert_eq!((entries("alpha").len(), entries("beta").len()), (1, 100));
@@ -160,5 +160,5 @@ async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
 
     // The history survives a restart.
     let (again, _said) = side_in(&places[1], "beta", 1);
-    assert_eq!(again.history.story().entries, entries("beta"));
+    assert_eq!(again.history.recent_entries().entries, entries("beta"));
 }

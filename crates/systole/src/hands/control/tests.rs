@@ -1,21 +1,21 @@
 //! Tests the control socket with a real socket and a scripted main loop.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::Beside;
 use super::CONNECTIONS;
+use super::ControlContext;
 use super::accept;
-use super::connection::{self, Desk};
+use super::connection::{self, ConnectionContext};
 use super::socket;
-use crate::hands::asks::{Known, Request};
-use crate::hands::found::Picture;
+use crate::hands::asks::{CachedStatus, HeartRequest};
+use crate::hands::found::OpenFindings;
 use crate::hands::testing::{LONG, until};
-use crate::hands::work::Source;
-use crate::protocol::{Detail, Fixed, REQUEST_MAX, Reply, Told};
+use crate::hands::work::FindingSource;
+use crate::protocol::{ControlReply, ControlResponse, FindingDetail, PermanentAddress, REQUEST_MAX};
 use crate::samples::status;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use systole_core::{Answer, Ask, Which};
+use systole_core::{ClusterRequest, ClusterResponse, GroupSelection};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, watch};
@@ -24,8 +24,8 @@ const STATUS: &str = "{\"ask\":\"status\"}\n";
 
 struct Server {
     path: PathBuf,
-    requests: mpsc::Receiver<Request>,
-    known: watch::Sender<Known>,
+    requests: mpsc::Receiver<HeartRequest>,
+    known: watch::Sender<CachedStatus>,
     _dir: tempfile::TempDir,
 }
 
@@ -35,7 +35,7 @@ async fn server() -> Server {
     let listener = socket::bind(&path, "no-such-group").await.unwrap();
     let (sender, requests) = mpsc::channel(64);
     let (known, last) = watch::channel(None);
-    tokio::spawn(accept(listener, Desk::new(sender, last), mpsc::unbounded_channel().0));
+    tokio::spawn(accept(listener, ConnectionContext::new(sender, last), mpsc::unbounded_channel().0));
     Server { path, requests, known, _dir: dir }
 }
 
@@ -43,15 +43,15 @@ async fn connect(path: &Path) -> BufReader<UnixStream> {
     BufReader::new(UnixStream::connect(path).await.unwrap())
 }
 
-async fn answer(client: &mut BufReader<UnixStream>) -> Reply {
+async fn answer(client: &mut BufReader<UnixStream>) -> ControlReply {
     let mut line = String::new();
     tokio::time::timeout(LONG, client.read_line(&mut line)).await.unwrap().unwrap();
     serde_json::from_str(&line).unwrap_or_else(|e| panic!("{e}: {line:?}"))
 }
 
-fn refusal(reply: Reply) -> String {
+fn refusal(reply: ControlReply) -> String {
     match reply.answer {
-        Answer::Refused { why } => why,
+        ClusterResponse::Refused { why } => why,
         other => panic!("{other:?}"),
     }
 }
@@ -62,38 +62,44 @@ async fn a_question_reaches_the_loop_and_its_answer_the_client() {
     let mut client = connect(&server.path).await;
     client.write_all(b"{\"ask\":{\"standby\":{\"which\":\"all\"}}}\n").await.unwrap();
     let request = server.requests.recv().await.unwrap();
-    assert_eq!(request.ask, Ask::Standby { which: Which::All });
+    assert_eq!(request.ask, ClusterRequest::Standby { which: GroupSelection::All });
     assert!(request.who.contains(&format!("process {}", std::process::id())), "{}", request.who);
-    request.reply.send(Answer::Done { said: "beta has all".into() }).unwrap();
-    assert_eq!(answer(&mut client).await, Reply { age_ms: 0, answer: Answer::Done { said: "beta has all".into() } });
+    request.reply.send(ClusterResponse::Done { said: "beta has all".into() }).unwrap();
+    assert_eq!(
+        answer(&mut client).await,
+        ControlReply { age_ms: 0, answer: ClusterResponse::Done { said: "beta has all".into() } }
+    );
     client.write_all(STATUS.as_bytes()).await.unwrap();
     let request = server.requests.recv().await.unwrap();
-    request.reply.send(Answer::Status(Box::new(status()))).unwrap();
-    assert_eq!(answer(&mut client).await.answer, Answer::Status(Box::new(status())));
+    request.reply.send(ClusterResponse::Status(Box::new(status()))).unwrap();
+    assert_eq!(answer(&mut client).await.answer, ClusterResponse::Status(Box::new(status())));
 }
 
 #[tokio::test]
 async fn a_status_tells_which_addresses_do_not_expire_now() {
     let (client, service) = UnixStream::pair().unwrap();
-    let (sender, mut requests) = mpsc::channel::<Request>(1);
-    let found = watch::Sender::new(Picture::default());
-    let beside = Beside { found: found.subscribe(), ..Beside::nothing() };
-    let desk = Desk::new(sender, watch::channel(None).1).with(beside);
+    let (sender, mut requests) = mpsc::channel::<HeartRequest>(1);
+    let found = watch::Sender::new(OpenFindings::default());
+    let beside = ControlContext { found: found.subscribe(), ..ControlContext::empty() };
+    let desk = ConnectionContext::new(sender, watch::channel(None).1).with(beside);
     tokio::spawn(connection::serve(service, desk));
     let mut client = BufReader::new(client);
-    let one = Fixed { address: "192.0.2.7".parse().unwrap(), interface: "eth0".into(), why: "refused".into() };
+    let one =
+        PermanentAddress { address: "192.0.2.7".parse().unwrap(), interface: "eth0".into(), why: "refused".into() };
     for now in [vec![], vec![one], vec![]] {
-        found.send_modify(|picture| picture.list(Source::Fixed, now.iter().cloned().map(Detail::Fixed).collect()));
+        found.send_modify(|picture| {
+            picture.list(FindingSource::Fixed, now.iter().cloned().map(FindingDetail::Fixed).collect())
+        });
         client.write_all(STATUS.as_bytes()).await.unwrap();
-        requests.recv().await.unwrap().reply.send(Answer::Status(Box::new(status()))).unwrap();
+        requests.recv().await.unwrap().reply.send(ClusterResponse::Status(Box::new(status()))).unwrap();
         let mut line = String::new();
         client.read_line(&mut line).await.unwrap();
-        assert_eq!(serde_json::from_str::<Told>(&line).unwrap().found.by_kind().fixed, now);
+        assert_eq!(serde_json::from_str::<ControlResponse>(&line).unwrap().found.by_kind().fixed, now);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deaf_heart_is_shown_by_its_last_status_and_its_age() {
+async fn unresponsive_heart_yields_cached_status_with_its_age() {
     let mut server = server().await;
     let mut client = connect(&server.path).await;
     client.write_all(STATUS.as_bytes()).await.unwrap();
@@ -104,7 +110,7 @@ async fn a_deaf_heart_is_shown_by_its_last_status_and_its_age() {
     client.write_all(STATUS.as_bytes()).await.unwrap();
     let reply = answer(&mut client).await;
     assert!(reply.age_ms >= 7000, "{}", reply.age_ms);
-    assert_eq!(reply.answer, Answer::Status(Box::new(status())));
+    assert_eq!(reply.answer, ClusterResponse::Status(Box::new(status())));
     assert!(unanswered.reply.is_closed(), "nobody waits for the late answer");
 }
 
@@ -141,7 +147,7 @@ async fn one_connection_too_many_is_told_so_and_a_free_place_is_used_again() {
         let mut line = String::new();
         tokio::select! {
             request = server.requests.recv() => {
-                request.unwrap().reply.send(Answer::Done { said: String::new() }).unwrap();
+                request.unwrap().reply.send(ClusterResponse::Done { said: String::new() }).unwrap();
                 break;
             }
             _ = client.read_line(&mut line) => {}
@@ -153,21 +159,21 @@ async fn one_connection_too_many_is_told_so_and_a_free_place_is_used_again() {
 async fn a_client_that_does_not_read_is_dropped() {
     let (client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel(64);
-    let desk = Desk::new(sender, watch::channel(None).1).impatient(Duration::from_millis(200));
+    let desk = ConnectionContext::new(sender, watch::channel(None).1).with_timeout(Duration::from_millis(200));
     let served = tokio::spawn(connection::serve(service, desk));
     let mut client = client;
     client.write_all(STATUS.as_bytes()).await.unwrap();
     let said = "x".repeat(1 << 20);
-    requests.recv().await.unwrap().reply.send(Answer::Done { said }).unwrap();
+    requests.recv().await.unwrap().reply.send(ClusterResponse::Done { said }).unwrap();
     let ended = tokio::time::timeout(LONG, served).await.expect("dropped").unwrap();
     assert_eq!(ended.unwrap_err().kind(), std::io::ErrorKind::TimedOut);
 }
 
 #[tokio::test]
-async fn who_left_while_waiting_frees_the_place() {
+async fn client_that_disconnects_while_waiting_frees_its_slot() {
     let (mut client, service) = UnixStream::pair().unwrap();
     let (sender, mut requests) = mpsc::channel(64);
-    let served = tokio::spawn(connection::serve(service, Desk::new(sender, watch::channel(None).1)));
+    let served = tokio::spawn(connection::serve(service, ConnectionContext::new(sender, watch::channel(None).1)));
     client.write_all(b"{\"ask\":{\"cleanup\":{\"group\":null}}}\n").await.unwrap();
     let request = requests.recv().await.unwrap();
     drop(client);

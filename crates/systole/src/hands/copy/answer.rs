@@ -3,7 +3,7 @@
 use crate::text::clean;
 use systole_core::GroupId;
 use systole_core::replication::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
-use systole_core::right::Fit;
+use systole_core::right::SyncState;
 
 const TEXT_MAX: usize = 400;
 /// The limit on details of one kind, and on locations of diverged data.
@@ -54,11 +54,11 @@ impl ScriptAnswer {
         self.rest.trim_end().lines().next_back().unwrap_or_default()
     }
 
-    pub(super) fn fit(&self) -> Option<Fit> {
+    pub(super) fn fit(&self) -> Option<SyncState> {
         match self.last_line().to_ascii_lowercase().split_ascii_whitespace().collect::<Vec<_>>()[..] {
-            ["complete"] => Some(Fit::Complete),
-            ["behind", bytes] => bytes.parse().ok().map(Fit::Behind),
-            ["unknown"] => Some(Fit::Unknown),
+            ["complete"] => Some(SyncState::InSync),
+            ["behind", bytes] => bytes.parse().ok().map(SyncState::Behind),
+            ["unknown"] => Some(SyncState::Unknown),
             _ => None,
         }
     }
@@ -100,8 +100,8 @@ mod tests {
     #[test]
     fn only_the_three_answers_are_a_fit() {
         let read = |said| ScriptAnswer::parse(said, false).fit();
-        assert_eq!(read("warning\r\nComplete\r\n\n"), Some(Fit::Complete));
-        assert_eq!((read(" behind  17"), read("unknown\n")), (Some(Fit::Behind(17)), Some(Fit::Unknown)));
+        assert_eq!(read("warning\r\nComplete\r\n\n"), Some(SyncState::InSync));
+        assert_eq!((read(" behind  17"), read("unknown\n")), (Some(SyncState::Behind(17)), Some(SyncState::Unknown)));
         for said in ["", "not complete", "incomplete", "behind", "behind -1", "behind 1 MB", "complete\nerror"] {
             assert_eq!(read(said), None, "{said}");
         }

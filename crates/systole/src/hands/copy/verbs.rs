@@ -1,15 +1,15 @@
 //! Calls the verbs that a replica script has in addition to `start`, `stop` and `status`.
 
 use super::answer::{ScriptAnswer, StepReader};
-use crate::hands::agent::capture::Capture;
-use crate::hands::agent::environment::Environment;
-use crate::hands::agent::process::{Call, CallError, Tap, Turn, exit_words};
+use crate::hands::agent::capture::OutputCapture;
+use crate::hands::agent::environment::ScriptEnvironment;
+use crate::hands::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
 use crate::text::clean;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
-use systole_config::{Configuration, Group, Medium};
-use systole_core::right::Fit;
+use systole_config::{Configuration, LinkConfig, ResourceGroup};
+use systole_core::right::SyncState;
 use tokio::sync::watch;
 
 /// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.
@@ -20,7 +20,7 @@ const REJOIN_WITHIN: Duration = Duration::from_secs(30 * 86_400);
 /// Why a verb has no result.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum VerbError {
-    #[error("{verb} failed with {}{said}", exit_words(*status))]
+    #[error("{verb} failed with {}{said}", describe_exit(*status))]
     Exit { verb: &'static str, status: ExitStatus, said: String },
     #[error("{verb} failed: {error}")]
     Call { verb: &'static str, error: CallError },
@@ -29,39 +29,45 @@ pub(super) enum VerbError {
 }
 
 /// The result of a verb, and its output. A verb that fails can still report facts.
-pub(super) type Outcome<T> = (Result<T, VerbError>, ScriptAnswer);
+pub(super) type VerbOutcome<T> = (Result<T, VerbError>, ScriptAnswer);
 
 /// One replica script with its arguments.
 #[derive(Debug, Clone)]
-pub struct Verbs {
+pub struct ReplicaScript {
     /// The resource as written in haresources.
     pub word: String,
     /// True if the group uses protocol 2.
     pub(super) reports: bool,
     pub path: PathBuf,
     arguments: Vec<String>,
-    environment: Environment,
+    environment: ScriptEnvironment,
 }
 
-impl Verbs {
+impl ReplicaScript {
     /// Returns the replica scripts of a group.
-    pub fn of<'a>(group: &'a Group, configuration: &'a Configuration) -> impl Iterator<Item = Verbs> + 'a {
+    pub fn of<'a>(
+        group: &'a ResourceGroup,
+        configuration: &'a Configuration,
+    ) -> impl Iterator<Item = ReplicaScript> + 'a {
         group.resources.iter().filter_map(move |resource| {
             // Scripts run in `/`, and `--config-dir` may be relative.
-            let path = resource.copy.as_ref().map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))?;
+            let path = resource
+                .replica_script
+                .as_ref()
+                .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))?;
             let core = &configuration.core;
             let peer = core.nodes.iter().find(|node| **node != core.me)?.as_str();
-            let unicast = configuration.media.iter().filter_map(|medium| match medium {
-                Medium::Ucast { host, .. } | Medium::Ucast6 { host, .. } => Some(host.as_str()),
+            let unicast = configuration.links.iter().filter_map(|medium| match medium {
+                LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => Some(host.as_str()),
                 _ => None,
             });
             let hosts = unicast.chain([peer]).collect::<Vec<_>>().join(" ");
             let more = [("HA_PEER", peer), ("HA_PEER_HOSTS", &hosts), ("HA_HOME", group.home.as_str())];
             let environment =
-                Environment::new(configuration).with(more.map(|(name, value)| (name.into(), value.into())));
+                ScriptEnvironment::new(configuration).with(more.map(|(name, value)| (name.into(), value.into())));
             let settings = core.groups.iter().find(|settings| settings.id == group.id);
-            let reports = settings.and_then(|settings| settings.copy).is_some_and(|copy| copy.reports);
-            Some(Verbs {
+            let reports = settings.and_then(|settings| settings.replica).is_some_and(|copy| copy.reports);
+            Some(ReplicaScript {
                 word: resource.word.clone(),
                 reports,
                 path,
@@ -77,10 +83,10 @@ impl Verbs {
     }
 
     /// Prepares the call of a verb. `more` is an extra environment variable.
-    pub fn call(&self, verb: &str, more: Option<(&str, &str)>, deadline: Duration) -> Call {
+    pub fn call(&self, verb: &str, more: Option<(&str, &str)>, deadline: Duration) -> ProgramCall {
         let arguments = self.arguments.iter().map(Into::into).chain([verb.into()]).collect();
         let environment = self.environment.with(more.map(|(name, value)| (name.into(), value.into()))).pairs().to_vec();
-        Call { program: self.path.clone(), arguments, environment, deadline }
+        ProgramCall { program: self.path.clone(), arguments, environment, deadline }
     }
 
     /// The error as a sentence that names the script.
@@ -93,9 +99,9 @@ impl Verbs {
         verb: &'static str,
         more: Option<(&str, &str)>,
         deadline: Duration,
-        turn: &Turn,
-        tap: Option<Tap>,
-    ) -> Outcome<()> {
+        turn: &ProcessLock,
+        tap: Option<OutputTap>,
+    ) -> VerbOutcome<()> {
         let finished = match self.call(verb, more, deadline).run_tapped(turn, tap).await {
             Ok(finished) => finished,
             Err(error) => return (Err(VerbError::Call { verb, error }), ScriptAnswer::default()),
@@ -104,24 +110,29 @@ impl Verbs {
         if finished.status.success() {
             return (Ok(()), answer);
         }
-        let mut message = Capture::default();
+        let mut message = OutputCapture::default();
         message.push(answer.rest.as_bytes());
-        (Err(VerbError::Exit { verb, status: finished.status, said: message.said() }), answer)
+        (Err(VerbError::Exit { verb, status: finished.status, said: message.error_suffix() }), answer)
     }
 
-    pub(super) async fn switch(&self, verb: &'static str, turn: &Turn) -> Result<(), VerbError> {
+    pub(super) async fn switch(&self, verb: &'static str, turn: &ProcessLock) -> Result<(), VerbError> {
         self.run(verb, None, WITHIN, turn, None).await.0
     }
 
     /// Queries the sync state. If `known`, the last result was `complete` and the script may block until that changes.
-    pub(super) async fn fit(&self, known: bool, turn: &Turn) -> Outcome<Fit> {
+    pub(super) async fn fit(&self, known: bool, turn: &ProcessLock) -> VerbOutcome<SyncState> {
         let (result, answer) = self.run("fit", known.then_some(("HA_FIT", "complete")), WITHIN, turn, None).await;
         let unclear = || VerbError::Unclear(clean(answer.last_line(), 100));
         (result.and_then(|()| answer.fit().ok_or_else(unclear)), answer)
     }
 
     /// Sends each step that the script prints to `steps`.
-    pub(super) async fn rejoin(&self, aside: bool, turn: &Turn, steps: watch::Sender<String>) -> Outcome<()> {
+    pub(super) async fn rejoin(
+        &self,
+        aside: bool,
+        turn: &ProcessLock,
+        steps: watch::Sender<String>,
+    ) -> VerbOutcome<()> {
         let mut reader = StepReader::default();
         let tap = move |bytes: &[u8]| {
             if let Some(step) = reader.push(bytes) {

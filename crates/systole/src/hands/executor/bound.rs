@@ -1,13 +1,13 @@
 //! Advice for a warm service that binds to the service address, which fails on a standby without `ip_nonlocal_bind`.
 
-use super::runner::Runner;
+use super::runner::GroupRunner;
 use crate::hands::network::kernel;
 use std::net::IpAddr;
 use std::path::Path;
 
-impl Runner {
+impl GroupRunner {
     /// Returns the fix if a non-local bind may have caused the start failure `why`.
-    pub fn cure_of_binding(&self, why: &str) -> Option<String> {
+    pub fn nonlocal_bind_advice(&self, why: &str) -> Option<String> {
         let specs = self.specs();
         let here = kernel::present(&specs).ok()?;
         let missing = specs.iter().filter(|spec| !here.contains(spec)).map(|spec| spec.ip);

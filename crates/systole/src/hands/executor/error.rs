@@ -1,11 +1,11 @@
-//! Errors of starting and stopping the members of a group. They become text in the job's [`Outcome`].
+//! Errors of starting and stopping the members of a group. They become text in the job's [`JobOutcome`].
 
-use super::member::Member;
-use crate::hands::agent::Failure;
+use super::member::GroupMember;
+use crate::hands::agent::ActionFailure;
 use crate::hands::network::NetworkError;
 use std::net::IpAddr;
 use systole_config::address::AddressError;
-use systole_core::Outcome;
+use systole_core::JobOutcome;
 
 /// The reason why a member did not start.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum MemberStartError {
     #[error(transparent)]
     Ipv6(#[from] Ipv6Unavailable),
     #[error(transparent)]
-    Action(#[from] Failure),
+    Action(#[from] ActionFailure),
     /// The script or agent is missing or may not be run.
     #[error("{status}")]
     AgentAbsent { status: String },
@@ -35,7 +35,7 @@ pub enum MemberStopError {
     #[error(transparent)]
     Network(#[from] NetworkError),
     #[error(transparent)]
-    Action(#[from] Failure),
+    Action(#[from] ActionFailure),
     #[error("stop succeeded, but the service is still running")]
     StillRunning,
     #[error("stop succeeded, but the status check did not confirm it: {status}")]
@@ -60,7 +60,7 @@ pub struct StuckMember {
 }
 
 impl StuckMember {
-    pub(super) fn new(member: &Member, error: MemberStopError) -> StuckMember {
+    pub(super) fn new(member: &GroupMember, error: MemberStopError) -> StuckMember {
         StuckMember { member: member.words(), error }
     }
 }
@@ -76,10 +76,10 @@ pub struct UnverifiedStart {
 }
 
 /// Returns the outcome of a stop that left `stuck` behind.
-pub fn stop_outcome(stuck: &[StuckMember]) -> Outcome {
+pub fn stop_outcome(stuck: &[StuckMember]) -> JobOutcome {
     if stuck.is_empty() {
-        Outcome::Done
+        JobOutcome::Done
     } else {
-        Outcome::Stuck { why: stuck.iter().map(StuckMember::to_string).collect::<Vec<_>>().join("; ") }
+        JobOutcome::Stuck { why: stuck.iter().map(StuckMember::to_string).collect::<Vec<_>>().join("; ") }
     }
 }

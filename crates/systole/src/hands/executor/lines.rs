@@ -2,18 +2,18 @@
 //! rest keep running.
 
 use super::error::StuckMember;
-use super::order::Order;
-use super::runner::Runner;
-use super::stop::Part;
-use crate::bridge::Level;
+use super::order::StopOrder;
+use super::runner::GroupRunner;
+use super::stop::StopScope;
+use crate::bridge::LogLevel;
 use crate::hands::network::kernel;
 use crate::hands::task::Locked;
 use crate::state;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use systole_config::{Changes, Group};
-use systole_core::{GroupId, Outcome};
+use systole_config::{ResourceChanges, ResourceGroup};
+use systole_core::{GroupId, JobOutcome};
 
 /// The file with the group definitions. It is in the run directory, so a reboot clears it.
 const FILE: &str = "lines";
@@ -21,24 +21,24 @@ const FILE: &str = "lines";
 const GONE: &str = "gone";
 
 /// Reads the groups of the previous incarnation. Returns `None` if the file is missing or incompatible.
-pub fn read(run_dir: &Path) -> Option<Vec<Group>> {
-    state::left::<Vec<Group>>(run_dir, FILE)
+pub fn read(run_dir: &Path) -> Option<Vec<ResourceGroup>> {
+    state::load_runtime::<Vec<ResourceGroup>>(run_dir, FILE)
 }
 
 /// Persists the current groups and the removed resources that have not stopped yet, in case this process is killed.
 #[derive(Debug)]
-pub(super) struct Book {
+pub(super) struct GroupsFile {
     run_dir: PathBuf,
-    groups: Vec<Group>,
+    groups: Vec<ResourceGroup>,
     /// Resources still to stop: the removed part of a group, under that group's id, or a whole removed group.
-    ending: Locked<Vec<Group>>,
+    ending: Locked<Vec<ResourceGroup>>,
 }
 
-impl Book {
-    pub(super) fn new(run_dir: &Path, groups: &[Group], before: &[Group]) -> Book {
-        let part = |group: &Group| Some(Group { id: group.id, ..ending(before, group)? });
+impl GroupsFile {
+    pub(super) fn new(run_dir: &Path, groups: &[ResourceGroup], before: &[ResourceGroup]) -> GroupsFile {
+        let part = |group: &ResourceGroup| Some(ResourceGroup { id: group.id, ..ending(before, group)? });
         let ending = Locked::new(groups.iter().filter_map(part).collect());
-        Book { run_dir: run_dir.to_owned(), groups: groups.to_vec(), ending }
+        GroupsFile { run_dir: run_dir.to_owned(), groups: groups.to_vec(), ending }
     }
 
     pub(super) fn run_dir(&self) -> &Path {
@@ -54,12 +54,12 @@ impl Book {
                 None => gone.push(ending.clone()),
             }
         }
-        state::leave(&self.run_dir, GONE, &gone)?;
-        state::leave(&self.run_dir, FILE, &groups)
+        state::save_runtime(&self.run_dir, GONE, &gone)?;
+        state::save_runtime(&self.run_dir, FILE, &groups)
     }
 
     /// Records that a group is about to be stopped. An unwritable directory was already reported at start-up.
-    fn begins(&self, group: Group) {
+    fn begins(&self, group: ResourceGroup) {
         self.ending.lock().push(group);
         let _ = self.write();
     }
@@ -72,23 +72,23 @@ impl Book {
 
 /// A group that was removed from haresources.
 #[derive(Debug)]
-pub(super) struct Dropped {
-    runner: Arc<Runner>,
-    group: Group,
+pub(super) struct RemovedGroup {
+    runner: Arc<GroupRunner>,
+    group: ResourceGroup,
     /// Whether the previous incarnation had begun to stop it.
     was_ending: bool,
 }
 
 /// Returns the resources that must stop before the group's new definition applies, as a group of their own.
-pub(super) fn ending(before: &[Group], group: &Group) -> Option<Group> {
+pub(super) fn ending(before: &[ResourceGroup], group: &ResourceGroup) -> Option<ResourceGroup> {
     let earlier = group.earlier(before)?;
-    let ended = Changes::between(&earlier.resources, &group.resources).ended;
+    let ended = ResourceChanges::between(&earlier.resources, &group.resources).ended;
     let resources: Vec<_> = ended.into_iter().map(|ended| ended.resource).collect();
-    (!resources.is_empty()).then(|| Group { resources, ..earlier.clone() })
+    (!resources.is_empty()).then(|| ResourceGroup { resources, ..earlier.clone() })
 }
 
 /// Returns the groups in `before` that have no successor in `groups`.
-pub fn dropped(before: &[Group], groups: &[Group]) -> Vec<Group> {
+pub fn dropped(before: &[ResourceGroup], groups: &[ResourceGroup]) -> Vec<ResourceGroup> {
     let going_on: BTreeSet<_> = groups.iter().filter_map(|group| group.earlier(before)).map(|old| old.id).collect();
     before.iter().filter(|old| !going_on.contains(&old.id)).cloned().collect()
 }
@@ -96,29 +96,29 @@ pub fn dropped(before: &[Group], groups: &[Group]) -> Vec<Group> {
 /// Returns the removed groups, including those that the previous incarnation was still stopping.
 pub(super) fn to_drop(
     run_dir: &Path,
-    before: &[Group],
-    groups: &[Group],
-    runner: impl Fn(&Group) -> Runner,
-) -> Vec<Dropped> {
-    let of = |all: &[Group], was_ending| -> Vec<Dropped> {
+    before: &[ResourceGroup],
+    groups: &[ResourceGroup],
+    runner: impl Fn(&ResourceGroup) -> GroupRunner,
+) -> Vec<RemovedGroup> {
+    let of = |all: &[ResourceGroup], was_ending| -> Vec<RemovedGroup> {
         let dropped = dropped(all, groups).into_iter();
-        dropped.map(|group| Dropped { runner: Arc::new(runner(&group)), group, was_ending }).collect()
+        dropped.map(|group| RemovedGroup { runner: Arc::new(runner(&group)), group, was_ending }).collect()
     };
-    [of(before, false), of(&state::left::<Vec<Group>>(run_dir, GONE).unwrap_or_default(), true)]
+    [of(before, false), of(&state::load_runtime::<Vec<ResourceGroup>>(run_dir, GONE).unwrap_or_default(), true)]
         .into_iter()
         .flatten()
         .collect()
 }
 
-impl Runner {
+impl GroupRunner {
     /// Stops the resources that were removed or changed since the group's previous definition.
     ///
     /// # Errors
     /// Returns the members that may still be running.
-    pub(super) async fn end_earlier(&self, order: Order) -> Result<(), Vec<StuckMember>> {
+    pub(super) async fn stop_removed_resources(&self, order: StopOrder) -> Result<(), Vec<StuckMember>> {
         let Some(earlier) = self.memory().earlier.clone() else { return Ok(()) };
-        let stuck = earlier.stop_members(Part::All, order).await;
-        if earlier.conclude_stop(Part::All, &stuck) != Outcome::Done {
+        let stuck = earlier.stop_members(StopScope::All, order).await;
+        if earlier.conclude_stop(StopScope::All, &stuck) != JobOutcome::Done {
             return Err(stuck);
         }
         // Forget them only after the stop, so that a job that cancels this one can finish it.
@@ -127,7 +127,7 @@ impl Runner {
     }
 
     /// Whether the group is active here under its previous definition. If it is not, forgets that definition.
-    pub(super) fn runs_by_earlier_line(&self) -> bool {
+    pub(super) fn runs_previous_definition(&self) -> bool {
         let Some(earlier) = self.memory().earlier.clone() else { return false };
         let specs = [self.specs(), earlier.specs()].concat();
         let here = kernel::present(&specs).is_ok_and(|there| !there.is_empty());
@@ -143,21 +143,21 @@ impl Runner {
     }
 }
 
-impl Dropped {
+impl RemovedGroup {
     /// Stops the group if it was active here. Its addresses are removed first, because no node claims them any more.
     pub(super) fn stop(self) {
-        let Dropped { runner, group, was_ending } = self;
+        let RemovedGroup { runner, group, was_ending } = self;
         let is_here = || kernel::present(&runner.specs()).is_ok_and(|there| !there.is_empty());
         if !was_ending && !is_here() {
             return;
         }
         runner.shared.book.iter().for_each(|book| book.begins(group.clone()));
         let key = &runner.key;
-        runner.note(Level::Notice, format!("{key} was removed from haresources; stopping it on this node"));
+        runner.log(LogLevel::Notice, format!("{key} was removed from haresources; stopping it on this node"));
         runner.drop_addresses();
         tokio::spawn(async move {
-            match runner.stop(Part::All, Order::AddressesFirst).await {
-                Outcome::Stuck { why } => runner.note(Level::Crit, format!("Resource STOP failure: {why}")),
+            match runner.stop(StopScope::All, StopOrder::AddressesFirst).await {
+                JobOutcome::Stuck { why } => runner.log(LogLevel::Crit, format!("Resource STOP failure: {why}")),
                 _ => runner.shared.book.iter().for_each(|book| book.has_ended(runner.id)),
             }
         });

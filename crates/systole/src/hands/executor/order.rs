@@ -1,30 +1,30 @@
 //! The order in which members stop. Normally it is the reverse of the start order, so that a service keeps its
 //! dependencies and its address until it has stopped. If another node already has the addresses, they go first.
 
-use super::member::Member;
-use super::runner::Runner;
-use crate::bridge::Level;
-use systole_core::{JobKind, Outcome};
+use super::member::GroupMember;
+use super::runner::GroupRunner;
+use crate::bridge::LogLevel;
+use systole_core::{JobKind, JobOutcome};
 
 /// The order of a stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Order {
-    OfTheLine,
+pub enum StopOrder {
+    Reverse,
     AddressesFirst,
 }
 
-impl Order {
+impl StopOrder {
     /// Returns the members with their indexes, in stop order.
-    pub fn of(self, members: &[Member]) -> Vec<(usize, &Member)> {
+    pub fn of(self, members: &[GroupMember]) -> Vec<(usize, &GroupMember)> {
         let mut all: Vec<_> = members.iter().enumerate().rev().collect();
-        if self == Order::AddressesFirst {
-            all.sort_by_key(|(_, member)| !matches!(member, Member::Addresses { .. }));
+        if self == StopOrder::AddressesFirst {
+            all.sort_by_key(|(_, member)| !matches!(member, GroupMember::Addresses { .. }));
         }
         all
     }
 }
 
-impl Runner {
+impl GroupRunner {
     /// Stops the group after the heart process has exited. The addresses are removed early if their lease ends, because
     /// another node may take them then. Returns whether everything has verifiably stopped.
     pub async fn release(&self) -> bool {
@@ -37,7 +37,7 @@ impl Runner {
         }
         let stop = async {
             self.turn.wait().await;
-            self.work(JobKind::Stop, None, Order::OfTheLine).await
+            self.work(JobKind::Stop, None, StopOrder::Reverse).await
         };
         let mut stop = std::pin::pin!(stop);
         let outcome = tokio::select! {
@@ -47,9 +47,9 @@ impl Runner {
                 stop.await
             }
         };
-        if let Outcome::Stuck { why } = &outcome {
-            self.note(Level::Crit, format!("Resource STOP failure: {why}"));
+        if let JobOutcome::Stuck { why } = &outcome {
+            self.log(LogLevel::Crit, format!("Resource STOP failure: {why}"));
         }
-        outcome == Outcome::Done
+        outcome == JobOutcome::Done
     }
 }

@@ -1,32 +1,32 @@
 //! The preflight check, for the daemon and `systole check`: verifies that this node could start each service and add
 //! each address, and that it has disk space.
 
-use super::Surroundings;
+use super::ExecutorOptions;
 use super::error::Ipv6Unavailable;
-use super::member::{self, Member};
-use super::runner::Runner;
+use super::member::{self, GroupMember};
+use super::runner::GroupRunner;
 use super::standby::StandbyFindings;
 pub use super::standby::cannot_take_over;
-use crate::hands::agent::Agent;
-use crate::hands::agent::environment::Environment;
-use crate::hands::agent::startable::Missing;
-use crate::hands::agent::systemd::Bus;
+use crate::hands::agent::ServiceAgent;
+use crate::hands::agent::environment::ScriptEnvironment;
+use crate::hands::agent::startable::AbsentDependencies;
+use crate::hands::agent::systemd::SystemdBus;
 use crate::hands::network::kernel;
 use crate::protocol::{FindingKey, FindingKind};
-use crate::timer::Timer;
+use crate::timer::FixedTimer;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::{AddressSpec, Configuration, Group, Resource};
-use systole_core::readiness::Health;
+use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
+use systole_core::readiness::SafeguardHealth;
 use systole_core::readiness::standby::StandbyFault;
 use tokio::time::sleep;
 
 /// The delay before the first check, to avoid adding load during boot.
-const FIRST: Timer = Timer::new("preflight-first", Duration::from_secs(20));
-const PERIOD: Timer = Timer::new("preflight-period", Duration::from_secs(60));
+const FIRST: FixedTimer = FixedTimer::new("preflight-first", Duration::from_secs(20));
+const PERIOD: FixedTimer = FixedTimer::new("preflight-period", Duration::from_secs(60));
 /// A failed check is repeated sooner, to confirm the fault or to show its repair.
-const AGAIN: Timer = Timer::new("preflight-retry", Duration::from_secs(15));
+const AGAIN: FixedTimer = FixedTimer::new("preflight-retry", Duration::from_secs(15));
 /// The pause between two services, to spread the load.
 const APART: Duration = Duration::from_millis(200);
 /// A starting service writes its pid file, its log and its state below these.
@@ -34,25 +34,25 @@ const DIRECTORIES: [&str; 4] = ["/run", "/tmp", "/var/log", "/var/lib"];
 /// A file system with fewer free bytes is full.
 const FREE_MIN: u64 = 256 * 1024;
 
-impl Runner {
+impl GroupRunner {
     /// Returns this node's preflight and standby findings.
     pub fn standby(&self) -> &StandbyFindings {
         &self.shared.standby
     }
 
     /// Records the result of a preflight or standby check of this group.
-    pub fn record_standby(&self, fault: StandbyFault, about: FindingKey, problem: Option<String>) -> Health {
+    pub fn record_standby(&self, fault: StandbyFault, about: FindingKey, problem: Option<String>) -> SafeguardHealth {
         self.standby().record(fault, about, Some(&self.key), problem)
     }
 
     /// Iterates over the group's services with their member indexes.
-    pub fn agents(&self) -> impl Iterator<Item = (usize, &Agent)> {
+    pub fn agents(&self) -> impl Iterator<Item = (usize, &ServiceAgent)> {
         (0..self.members.len()).filter_map(|at| Some((at, self.agent(at)?)))
     }
 }
 
 /// Checks the services for as long as the daemon runs.
-pub(super) async fn repeat(runners: Vec<Arc<Runner>>) {
+pub(super) async fn repeat(runners: Vec<Arc<GroupRunner>>) {
     sleep(FIRST.get()).await;
     loop {
         let mut all_passed = true;
@@ -60,7 +60,8 @@ pub(super) async fn repeat(runners: Vec<Arc<Runner>>) {
             for (at, agent) in runner.agents() {
                 let problem = service_problem(&runner.label, &runner.members[..at], agent, runner.is_held()).await;
                 let about = FindingKind::ServicePreflight.of(format!("{} of {}", agent.public_name(), runner.key));
-                all_passed &= runner.record_standby(StandbyFault::CannotStart, about, problem) == Health::Healthy;
+                all_passed &=
+                    runner.record_standby(StandbyFault::CannotStart, about, problem) == SafeguardHealth::Healthy;
                 sleep(APART).await;
             }
         }
@@ -70,9 +71,10 @@ pub(super) async fn repeat(runners: Vec<Arc<Runner>>) {
 
 /// Checks everything once, without a daemon. Returns a sentence for each problem.
 pub async fn once(configuration: &Configuration) -> Vec<String> {
-    let (environment, bus, core) = (Arc::new(Environment::new(configuration)), Bus::default(), &configuration.core);
+    let (environment, bus, core) =
+        (Arc::new(ScriptEnvironment::new(configuration)), SystemdBus::default(), &configuration.core);
     let may_run_here =
-        |group: &&Group| core.groups.iter().any(|its| its.id == group.id && its.nodes.contains(&core.me));
+        |group: &&ResourceGroup| core.groups.iter().any(|its| its.id == group.id && its.nodes.contains(&core.me));
     let labels = systole_config::labels(&configuration.groups);
     let mut problems = Vec::from_iter(full_disk().map(|why| cannot_take_over("services", &why)));
     for group in configuration.groups.iter().filter(may_run_here) {
@@ -80,9 +82,9 @@ pub async fn once(configuration: &Configuration) -> Vec<String> {
         let specs: Vec<_> = group.resources.iter().filter_map(Resource::address).collect();
         problems.extend(address_problem(&specs).map(|why| cannot_take_over(name, &why)));
         let held = kernel::present(&specs).is_ok_and(|present| !present.is_empty());
-        let members = member::of_group(group, configuration, &environment, &bus, &Surroundings::default(), None);
+        let members = member::of_group(group, configuration, &environment, &bus, &ExecutorOptions::default(), None);
         for (at, member) in members.iter().enumerate() {
-            if let Member::Agent(agent) = member {
+            if let GroupMember::Agent(agent) = member {
                 problems.extend(service_problem(name, &members[..at], agent, held).await);
             }
         }
@@ -92,16 +94,16 @@ pub async fn once(configuration: &Configuration) -> Vec<String> {
 
 /// Checks one service. `before` are the members that start first; errors about their absence are ignored unless the
 /// group is active here (`held`).
-async fn service_problem(group: &str, before: &[Member], agent: &Agent, held: bool) -> Option<String> {
-    let mut missing = Missing::default();
+async fn service_problem(group: &str, before: &[GroupMember], agent: &ServiceAgent, held: bool) -> Option<String> {
+    let mut missing = AbsentDependencies::default();
     let absent = if held { &[] } else { before };
     for member in absent {
         match member {
-            Member::Addresses { specs, .. } => missing.names.extend(specs.iter().map(|spec| spec.ip.to_string())),
+            GroupMember::Addresses { specs, .. } => missing.names.extend(specs.iter().map(|spec| spec.ip.to_string())),
             member => missing.add(&member.words()),
         }
     }
-    let (what, why) = (format!("{} of {group}", agent.public_name()), agent.startable(&missing).await.err()?);
+    let (what, why) = (format!("{} of {group}", agent.public_name()), agent.preflight(&missing).await.err()?);
     Some(if held {
         format!("{what} is running, but would fail to restart: {why}")
     } else {

@@ -1,47 +1,47 @@
 //! State that all groups share, and their channel to the main loop.
 
-use super::common::Commons;
+use super::common::SharedServices;
 use super::lines;
 use super::standby::StandbyFindings;
-use crate::bridge::Level;
-use crate::hands::network::Network;
-use crate::hands::services::Services;
-use crate::hands::work::Report;
-use crate::protocol::decision::Stage;
+use crate::bridge::LogLevel;
+use crate::hands::network::ServiceNetwork;
+use crate::hands::services::ServiceReporter;
+use crate::hands::work::TaskReport;
+use crate::protocol::decision::DecisionStage;
 use crate::text::clean;
-use systole_core::{GroupId, Input, JobId, Outcome};
+use systole_core::{GroupId, Input, JobId, JobOutcome};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The context of every group's runner.
 #[derive(Debug)]
-pub struct Shared {
-    pub network: Network,
-    pub reports: UnboundedSender<Report>,
-    pub services: Services,
+pub struct ExecutorContext {
+    pub network: ServiceNetwork,
+    pub reports: UnboundedSender<TaskReport>,
+    pub services: ServiceReporter,
     pub standby: StandbyFindings,
-    pub commons: Commons,
+    pub commons: SharedServices,
     /// The persisted group definitions, or `None` without a run directory.
-    pub(super) book: Option<lines::Book>,
+    pub(super) book: Option<lines::GroupsFile>,
 }
 
-impl Shared {
+impl ExecutorContext {
     /// Logs a line. It is dropped if the main loop has exited.
-    pub fn note(&self, level: Level, text: String) {
-        let _ = self.reports.send(Report::Note { level, text });
+    pub fn log(&self, level: LogLevel, text: String) {
+        let _ = self.reports.send(TaskReport::Log { level, text });
     }
 
     /// Reports a milestone in the timeline of a group's last decision.
-    pub fn reached(&self, group: GroupId, stage: Stage) {
-        let _ = self.reports.send(Report::Reached { group, stage });
+    pub fn reached(&self, group: GroupId, stage: DecisionStage) {
+        let _ = self.reports.send(TaskReport::Reached { group, stage });
     }
 
     /// Reports that a running service has failed.
     pub fn failed(&self, group: GroupId, why: String) {
-        let _ = self.reports.send(Report::News(Input::ResourceFailed { group, why: clean(&why, 500) }));
+        let _ = self.reports.send(TaskReport::Input(Input::ResourceFailed { group, why: clean(&why, 500) }));
     }
 
     /// Reports the outcome of a job.
-    pub fn done(&self, id: JobId, group: GroupId, outcome: Outcome) {
-        let _ = self.reports.send(Report::News(Input::JobDone { id, group, outcome }));
+    pub fn done(&self, id: JobId, group: GroupId, outcome: JobOutcome) {
+        let _ = self.reports.send(TaskReport::Input(Input::JobDone { id, group, outcome }));
     }
 }

@@ -1,9 +1,9 @@
 //! Reports the results of preflight and standby checks as findings.
 
 use crate::hands::task::Locked;
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKey};
-use systole_core::readiness::Health;
+use systole_core::readiness::SafeguardHealth;
 use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -11,12 +11,12 @@ use tokio::sync::mpsc::UnboundedSender;
 #[derive(Debug)]
 pub struct StandbyFindings {
     pub evidence: Locked<StandbyEvidence>,
-    reports: UnboundedSender<Report>,
+    reports: UnboundedSender<TaskReport>,
 }
 
 impl StandbyFindings {
     /// Starts without any findings.
-    pub fn new(reports: UnboundedSender<Report>) -> StandbyFindings {
+    pub fn new(reports: UnboundedSender<TaskReport>) -> StandbyFindings {
         StandbyFindings { evidence: Locked::default(), reports }
     }
 
@@ -27,16 +27,16 @@ impl StandbyFindings {
         about: FindingKey,
         group: Option<&str>,
         problem: Option<String>,
-    ) -> Health {
+    ) -> SafeguardHealth {
         let mut evidence = self.evidence.lock();
         let was_suspect = evidence.suspects(fault, &about.identifier());
         let health = evidence.record(fault, &about.identifier(), problem.as_deref());
         let group = group.map(str::to_owned);
         let report = match problem {
-            Some(text) if health == Health::Failed => {
-                Report::Found(Finding { group, not_ready: true, ..Finding::new(about, text) })
+            Some(text) if health == SafeguardHealth::Failed => {
+                TaskReport::Found(Finding { group, not_ready: true, ..Finding::new(about, text) })
             }
-            None if was_suspect => Report::Mended(about),
+            None if was_suspect => TaskReport::Resolved(about),
             _ => return health,
         };
         let _ = self.reports.send(report);

@@ -1,22 +1,22 @@
 //! Starts a group's members from left to right, skipping those that already run. The first failure rolls back the whole
 //! group.
 
-use super::common::Handling;
+use super::common::SharedServiceGuard;
 use super::error::{MemberStartError, StuckMember, UnverifiedStart, stop_outcome};
-use super::member::Member;
-use super::order::Order;
+use super::member::GroupMember;
+use super::order::StopOrder;
 use super::preflight::address_problem;
-use super::runner::{Knowledge, Runner};
-use super::stop::{Cause, Part};
-use crate::bridge::Level;
-use crate::hands::agent::{Action, Agent, Failure, Started, State};
-use crate::hands::native::mailto::Occasion;
-use crate::hands::services::What;
+use super::runner::{GroupPresence, GroupRunner};
+use super::stop::{StopCause, StopScope};
+use crate::bridge::LogLevel;
+use crate::hands::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, ServiceAgent};
+use crate::hands::native::mailto::MailOccasion;
+use crate::hands::services::ServiceActivity;
 use crate::hands::task::poll_until;
 use crate::machine::family::ticks_now;
-use crate::protocol::decision::{Mark, Stage};
+use crate::protocol::decision::{DecisionStage, StageKind};
 use std::time::Duration;
-use systole_core::Outcome;
+use systole_core::JobOutcome;
 use systole_sys::wait::monotonic_ns;
 
 /// How many times a start is retried after being killed from outside.
@@ -25,9 +25,9 @@ const KILLED_MAX: usize = 2;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
-impl Runner {
+impl GroupRunner {
     /// Starts only the warm members.
-    pub async fn warm(&self) -> Outcome {
+    pub async fn warm(&self) -> JobOutcome {
         self.memory().cold = false;
         if let Err(stuck) = self.stop_failed().await {
             return stop_outcome(&[stuck]);
@@ -45,43 +45,46 @@ impl Runner {
         };
         let Some(why) = failed else {
             self.memory().ready = true;
-            return Outcome::Done;
+            return JobOutcome::Done;
         };
-        let why = match self.cure_of_binding(&why) {
+        let why = match self.nonlocal_bind_advice(&why) {
             Some(cure) => format!("{why}; {cure}"),
             None => why,
         };
-        self.note(Level::Error, format!("{why}; stopping the warm services of {}", self.key));
-        match self.stop(Part::Warm, Order::OfTheLine).await {
-            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; the rollback also failed: {left}") },
-            _ => Outcome::Failed { why },
+        self.log(LogLevel::Error, format!("{why}; stopping the warm services of {}", self.key));
+        match self.stop(StopScope::Warm, StopOrder::Reverse).await {
+            JobOutcome::Stuck { why: left } => {
+                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+            }
+            _ => JobOutcome::Failed { why },
         }
     }
 
     /// Starts the whole group, or restarts it from its failed member on.
-    pub async fn start(&self) -> Outcome {
-        let was_held = std::mem::replace(&mut self.memory().knowledge, Knowledge::Something) == Knowledge::Something;
+    pub async fn start(&self) -> JobOutcome {
+        let was_held =
+            std::mem::replace(&mut self.memory().knowledge, GroupPresence::Present) == GroupPresence::Present;
         let restarted = match self.stop_failed().await {
             Ok(restarted) => restarted,
             Err(stuck) => return stop_outcome(&[stuck]),
         };
-        if let Err(stuck) = self.end_earlier(Order::OfTheLine).await {
+        if let Err(stuck) = self.stop_removed_resources(StopOrder::Reverse).await {
             return stop_outcome(&stuck);
         }
         let mut changed = !was_held;
         for (at, member) in self.members.iter().enumerate() {
             match self.start_member(at, member, changed && !restarted).await {
                 Ok(started) => changed |= started,
-                Err(why) => return self.undo(at, format!("{}: {why}", member.words())).await,
+                Err(why) => return self.roll_back(at, format!("{}: {why}", member.words())).await,
             }
         }
         if let Err(error) = self.verify().await {
-            return self.undo(error.at, error.to_string()).await;
+            return self.roll_back(error.at, error.to_string()).await;
         }
         self.memory().ready = self.is_warm();
         self.note_routes();
-        self.go_on_announcing();
-        Outcome::Done
+        self.start_announcing();
+        JobOutcome::Done
     }
 
     /// Stops the failed member and those after it, for a restart. Earlier members, such as the address, stay up.
@@ -91,8 +94,8 @@ impl Runner {
         // On a standby only the warm members run.
         let held = self.is_held();
         for (at, member) in self.members.iter().enumerate().skip(failed).rev() {
-            if !matches!(member, Member::Mail(_)) && (held || member.is_warm()) {
-                let cause = if at == failed { Cause::Failed } else { Cause::From(failed) };
+            if !matches!(member, GroupMember::Mail(_)) && (held || member.is_warm()) {
+                let cause = if at == failed { StopCause::Failed } else { StopCause::From(failed) };
                 self.stop_member(at, member, true, cause).await?;
             }
         }
@@ -100,70 +103,72 @@ impl Runner {
     }
 
     /// Starts one member. Returns false if it was already running.
-    async fn start_member(&self, at: usize, member: &Member, changed: bool) -> Result<bool, MemberStartError> {
+    async fn start_member(&self, at: usize, member: &GroupMember, changed: bool) -> Result<bool, MemberStartError> {
         match member {
-            Member::Broken { why, .. } => Err(why.clone().into()),
-            Member::Addresses { specs, .. } => {
+            GroupMember::Broken { why, .. } => Err(why.clone().into()),
+            GroupMember::Addresses { specs, .. } => {
                 let taken = self.shared.network.take(specs).await.map_err(|error| match address_problem(specs) {
                     Some(cause) => MemberStartError::Ipv6(cause),
                     None => MemberStartError::Network(error),
                 })?;
                 if let Some(why) = taken.unannounced {
-                    self.note(Level::Warn, why.to_string());
+                    self.log(LogLevel::Warn, why.to_string());
                 }
-                for (mark, at_ns) in [(Mark::AddressUp, taken.up_ns), (Mark::Announced, taken.announced_ns)] {
-                    self.reached(Stage { mark, of: Some(member.short()), at_ns, took_ns: None });
+                for (mark, at_ns) in [(StageKind::AddressUp, taken.up_ns), (StageKind::Announced, taken.announced_ns)] {
+                    self.reached(DecisionStage { mark, of: Some(member.short()), at_ns, took_ns: None });
                 }
                 Ok(!taken.before)
             }
-            Member::Mail(mail) => {
+            GroupMember::Mail(mail) => {
                 if changed {
-                    self.send(mail, Occasion::Started);
+                    self.send(mail, MailOccasion::Started);
                 }
                 Ok(false)
             }
             // The warm service was monitored until this job began. If it has died since, monitoring will notice.
-            Member::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
-            Member::Agent(agent) => {
-                let handling = self.handle(at).await;
-                self.memory().let_go.remove(&at);
+            GroupMember::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
+            GroupMember::Agent(agent) => {
+                let handling = self.lock_shared_service(at).await;
+                self.memory().released.remove(&at);
                 self.learn_of_others(at);
                 let started = self.start_agent(at, agent).await;
-                Handling::end(handling, matches!(started, Ok(true)));
+                SharedServiceGuard::end(handling, matches!(started, Ok(true)));
                 started
             }
         }
     }
 
-    async fn start_agent(&self, at: usize, agent: &Agent) -> Result<bool, MemberStartError> {
+    async fn start_agent(&self, at: usize, agent: &ServiceAgent) -> Result<bool, MemberStartError> {
         let begun_ns = monotonic_ns();
-        let _told = self.under_way(at, agent, What::Starting);
+        let _told = self.under_way(at, agent, ServiceActivity::Starting);
         match agent.status(&self.turn).await {
-            State::Running | State::Degraded(_) => return Ok(false),
-            State::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
+            AgentStatus::Running | AgentStatus::Degraded(_) => return Ok(false),
+            AgentStatus::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
             // Starting is idempotent, and reports the cause if the fault is real.
-            State::Unknown(why) | State::Halfway(why) => self.note(Level::Warn, format!("{}: {why}", agent.word)),
+            AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
+                self.log(LogLevel::Warn, format!("{}: {why}", agent.word))
+            }
             // Do not start a service twice just because its status is inconclusive.
-            State::Mute if self.memory().up.contains(&at) => return Ok(false),
-            State::Stopped | State::Mute => {}
+            AgentStatus::Inconclusive if self.memory().up.contains(&at) => return Ok(false),
+            AgentStatus::Stopped | AgentStatus::Inconclusive => {}
         }
-        self.note(Level::Info, format!("Running {}", agent.command(Action::Start)));
+        self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Start)));
         self.memory().started.insert(at);
         self.memory().up.remove(&at);
-        self.memory().said.remove(&at);
+        self.memory().reported_running.remove(&at);
         let first_tick = ticks_now();
-        let mut started = self.start_until_it_is_let(agent).await?;
-        if agent.came_to_nothing(&self.turn).await {
-            self.note(Level::Warn, format!("{}: {}; retrying", agent.word, MemberStartError::Exited));
+        let mut started = self.start_with_retries(agent).await?;
+        if agent.exited_after_start(&self.turn).await {
+            self.log(LogLevel::Warn, format!("{}: {}; retrying", agent.word, MemberStartError::Exited));
             // Stop first: if systemd runs the script, the unit is still active and a start would do nothing.
             let _ = agent.stop(agent.stop_limit().await, &self.turn).await;
-            started = self.start_until_it_is_let(agent).await?;
-            if agent.came_to_nothing(&self.turn).await {
+            started = self.start_with_retries(agent).await?;
+            if agent.exited_after_start(&self.turn).await {
                 return Err(MemberStartError::Exited);
             }
         }
-        self.reached(Stage::worked(Mark::Started, agent.word.clone(), begun_ns));
-        self.heard(agent, Action::Start, &started.said);
+        self.reached(DecisionStage::worked(StageKind::Started, agent.word.clone(), begun_ns));
+        self.log_output(agent, AgentAction::Start, &started.output);
         self.memory().up.insert(at);
         self.memory().start_ticks.insert(at, first_tick..=ticks_now());
         if let Some(left) = started.left {
@@ -173,19 +178,21 @@ impl Runner {
     }
 
     /// Runs the start action, and retries if it is killed from outside.
-    async fn start_until_it_is_let(&self, agent: &Agent) -> Result<Started, MemberStartError> {
+    async fn start_with_retries(&self, agent: &ServiceAgent) -> Result<ActionOutput, MemberStartError> {
         let mut started = agent.start(&self.turn).await;
         for _ in 0..KILLED_MAX {
-            let Err(failure @ Failure { killed: true, .. }) = &started else { break };
-            self.note(Level::Warn, format!("{}: {failure}; it was killed by another process, retrying", agent.word));
+            let Err(failure @ ActionFailure { killed: true, .. }) = &started else { break };
+            self.log(LogLevel::Warn, format!("{}: {failure}; it was killed by another process, retrying", agent.word));
             started = agent.start(&self.turn).await;
         }
         match started {
             Ok(started) => Ok(started),
             // The start may have failed because something else started the service meanwhile.
-            Err(failure) if matches!(agent.status(&self.turn).await, State::Running | State::Degraded(_)) => {
-                self.note(Level::Warn, format!("{}: {failure}; ignored because the service is running", agent.word));
-                Ok(Started::default())
+            Err(failure)
+                if matches!(agent.status(&self.turn).await, AgentStatus::Running | AgentStatus::Degraded(_)) =>
+            {
+                self.log(LogLevel::Warn, format!("{}: {failure}; ignored because the service is running", agent.word));
+                Ok(ActionOutput::default())
             }
             Err(failure) => Err(failure.into()),
         }
@@ -196,24 +203,24 @@ impl Runner {
     async fn verify(&self) -> Result<(), UnverifiedStart> {
         let started = self.memory().started.clone();
         for (at, member) in self.members.iter().enumerate() {
-            let Member::Agent(agent) = member else { continue };
+            let GroupMember::Agent(agent) = member else { continue };
             if !started.contains(&at)
-                || !agent.answers()
+                || !agent.has_usable_status()
                 || agent.proves_its_start()
                 || agent.is_warm() && self.memory().ready
             {
                 continue;
             }
             let error = match agent.status(&self.turn).await {
-                State::Running | State::Degraded(_) => {
+                AgentStatus::Running | AgentStatus::Degraded(_) => {
                     // If `status` is the only health check, this is its first success.
                     if agent.interval().await.is_some() {
-                        self.reached(Stage::answered(agent.word.clone()));
+                        self.reached(DecisionStage::answered(agent.word.clone()));
                     }
                     continue;
                 }
-                State::Stopped | State::Mute => MemberStartError::NotRunning,
-                State::Absent(status) | State::Unknown(status) | State::Halfway(status) => {
+                AgentStatus::Stopped | AgentStatus::Inconclusive => MemberStartError::NotRunning,
+                AgentStatus::Absent(status) | AgentStatus::Unknown(status) | AgentStatus::Partial(status) => {
                     MemberStartError::Unconfirmed { status }
                 }
             };
@@ -221,7 +228,7 @@ impl Runner {
             if agent.status_is_exact() {
                 return Err(unverified);
             }
-            self.note(Level::Warn, unverified.to_string());
+            self.log(LogLevel::Warn, unverified.to_string());
         }
         Ok(())
     }
@@ -231,27 +238,29 @@ impl Runner {
         let is_needed =
             || (0..failed).filter_map(|at| self.agent(at)?.copy.as_ref()).any(|copy| copy.is_needed_by_peer());
         if is_needed() {
-            self.note(Level::Warn, format!("{why}; {} stays here until the peer's replica is in sync", self.key));
+            self.log(LogLevel::Warn, format!("{why}; {} stays here until the peer's replica is in sync", self.key));
             poll_until(CATCH_UP_TIMEOUT, CATCH_UP_POLL, || !is_needed()).await;
         }
     }
 
     /// Rolls back a failed start. Stops the started members, the failed one, which may be partly up, and any later
     /// member that is running.
-    async fn undo(&self, failed: usize, why: String) -> Outcome {
+    async fn roll_back(&self, failed: usize, why: String) -> JobOutcome {
         self.let_peer_catch_up(failed, &why).await;
-        self.note(Level::Error, format!("{why}; rolling back the start of {}", self.key));
+        self.log(LogLevel::Error, format!("{why}; rolling back the start of {}", self.key));
         let mut stuck = Vec::new();
         for (at, member) in self.members.iter().enumerate().rev() {
             // A member that we started may be running even if its status does not show it.
             if at > failed && !self.memory().started.contains(&at) && self.is_idle(at, member).await {
                 continue;
             }
-            stuck.extend(self.stop_member(at, member, true, Cause::From(0)).await.err());
+            stuck.extend(self.stop_member(at, member, true, StopCause::From(0)).await.err());
         }
-        match self.conclude_stop(Part::All, &stuck) {
-            Outcome::Stuck { why: left } => Outcome::Stuck { why: format!("{why}; the rollback also failed: {left}") },
-            _ => Outcome::Failed { why },
+        match self.conclude_stop(StopScope::All, &stuck) {
+            JobOutcome::Stuck { why: left } => {
+                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+            }
+            _ => JobOutcome::Failed { why },
         }
     }
 }

@@ -1,36 +1,36 @@
 //! Stops a group's members from right to left, continuing after failures. Each stop is retried until its timeout, and
 //! then the service's processes are killed.
 
-use super::common::{Disk, Handling};
+use super::common::{DiskMember, SharedServiceGuard};
 use super::error::{MemberStopError, StuckMember, stop_outcome};
-use super::member::Member;
-use super::order::Order;
-use super::runner::{Knowledge, Runner};
-use crate::bridge::Level;
-use crate::hands::agent::{Action, Agent, State};
-use crate::hands::native::mailto::{MailTo, Occasion};
-use crate::hands::services::What;
+use super::member::GroupMember;
+use super::order::StopOrder;
+use super::runner::{GroupPresence, GroupRunner};
+use crate::bridge::LogLevel;
+use crate::hands::agent::{AgentAction, AgentStatus, ServiceAgent};
+use crate::hands::native::mailto::{MailOccasion, MailTo};
+use crate::hands::services::ServiceActivity;
 use crate::hands::task::poll_until;
-use crate::machine::family::Leftover;
-use crate::protocol::decision::{Mark, Stage};
+use crate::machine::family::LeftoverGroup;
+use crate::protocol::decision::{DecisionStage, StageKind};
 use rustix::process::Signal;
 use std::time::Duration;
-use systole_core::Outcome;
+use systole_core::JobOutcome;
 use systole_sys::wait::monotonic_ns;
 use tokio::time::Instant;
 
 /// The delays between stop attempts. The last is Heartbeat's; the first are shorter because many faults are brief.
 const RETRY: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
 /// No new attempt starts after this time.
-const TRIES: Duration = Duration::from_secs(60);
+const RETRY_WINDOW: Duration = Duration::from_secs(60);
 /// How long to wait for a service's processes to exit after SIGTERM, and again after SIGKILL.
-const OBEY: Duration = Duration::from_secs(5);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The polling interval while waiting for them.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The members that a stop applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum StopScope {
     All,
     /// Members that run only on the active node.
     Moving,
@@ -38,55 +38,55 @@ pub enum Part {
     Warm,
 }
 
-impl Part {
-    fn has(self, member: &Member) -> bool {
+impl StopScope {
+    fn has(self, member: &GroupMember) -> bool {
         match self {
-            Part::All => true,
-            Part::Moving => !member.is_warm(),
-            Part::Warm => member.is_warm(),
+            StopScope::All => true,
+            StopScope::Moving => !member.is_warm(),
+            StopScope::Warm => member.is_warm(),
         }
     }
 }
 
 /// Why a member is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
+pub enum StopCause {
     /// The member has failed and will be restarted.
     Failed,
     /// All members from this index on are being stopped.
     From(usize),
 }
 
-impl Runner {
+impl GroupRunner {
     /// Stops the members in `part`, after any resources that were removed from the group.
-    pub async fn stop(&self, part: Part, order: Order) -> Outcome {
-        let earlier = if part == Part::Warm { Ok(()) } else { self.end_earlier(order).await };
+    pub async fn stop(&self, part: StopScope, order: StopOrder) -> JobOutcome {
+        let earlier = if part == StopScope::Warm { Ok(()) } else { self.stop_removed_resources(order).await };
         let mut stuck = earlier.err().unwrap_or_default();
         stuck.extend(self.stop_members(part, order).await);
         self.conclude_stop(part, &stuck)
     }
 
     /// Stops the members in `part`, continuing after failures. Returns those that may still be running.
-    pub async fn stop_members(&self, part: Part, order: Order) -> Vec<StuckMember> {
+    pub async fn stop_members(&self, part: StopScope, order: StopOrder) -> Vec<StuckMember> {
         let mut stuck = Vec::new();
-        let was_held = self.memory().knowledge == Knowledge::Something;
+        let was_held = self.memory().knowledge == GroupPresence::Present;
         for (at, member) in order.of(&self.members).into_iter().filter(|(_, member)| part.has(member)) {
             let begun_ns = monotonic_ns();
-            stuck.extend(self.stop_member(at, member, was_held, Cause::From(0)).await.err());
-            if matches!(member, Member::Addresses { .. } | Member::Agent(_)) {
-                self.reached(Stage::worked(Mark::Stopped, member.short(), begun_ns));
+            stuck.extend(self.stop_member(at, member, was_held, StopCause::From(0)).await.err());
+            if matches!(member, GroupMember::Addresses { .. } | GroupMember::Agent(_)) {
+                self.reached(DecisionStage::worked(StageKind::Stopped, member.short(), begun_ns));
             }
         }
         stuck
     }
 
     /// Records the result of a stop, and returns the job's outcome.
-    pub fn conclude_stop(&self, part: Part, stuck: &[StuckMember]) -> Outcome {
+    pub fn conclude_stop(&self, part: StopScope, stuck: &[StuckMember]) -> JobOutcome {
         let mut memory = self.memory();
-        if part != Part::Warm {
-            memory.knowledge = if stuck.is_empty() { Knowledge::Nothing } else { Knowledge::Something };
+        if part != StopScope::Warm {
+            memory.knowledge = if stuck.is_empty() { GroupPresence::Absent } else { GroupPresence::Present };
         }
-        if part != Part::Moving {
+        if part != StopScope::Moving {
             memory.cold = stuck.is_empty();
         }
         stop_outcome(stuck)
@@ -99,27 +99,28 @@ impl Runner {
     pub async fn stop_member(
         &self,
         at: usize,
-        member: &Member,
+        member: &GroupMember,
         was_held: bool,
-        cause: Cause,
+        cause: StopCause,
     ) -> Result<(), StuckMember> {
         let result = match member {
-            Member::Broken { .. } => Ok(()),
-            Member::Mail(mail) => {
+            GroupMember::Broken { .. } => Ok(()),
+            GroupMember::Mail(mail) => {
                 if was_held {
-                    self.send(mail, Occasion::Stopped);
+                    self.send(mail, MailOccasion::Stopped);
                 }
                 Ok(())
             }
-            Member::Addresses { specs, .. } => {
+            GroupMember::Addresses { specs, .. } => {
                 self.stop_announcing();
                 self.shared.network.release(specs).map_err(MemberStopError::Network)
             }
-            Member::Agent(agent) => {
-                let handling = self.handle(at).await;
-                self.memory().let_go.insert(at);
-                let stopped = if self.runs_on(at, agent, cause) { Ok(()) } else { self.stop_agent(at, agent).await };
-                Handling::end(handling, false);
+            GroupMember::Agent(agent) => {
+                let handling = self.lock_shared_service(at).await;
+                self.memory().released.insert(at);
+                let stopped =
+                    if self.leave_to_other_group(at, agent, cause) { Ok(()) } else { self.stop_agent(at, agent).await };
+                SharedServiceGuard::end(handling, false);
                 stopped
             }
         };
@@ -128,18 +129,18 @@ impl Runner {
 
     /// Leaves a shared service running if another group needs it, and returns whether it did. An exclusive disk always
     /// stops, because another node is about to use it. So does a service that depends on a stopping disk.
-    fn runs_on(&self, at: usize, agent: &Agent, cause: Cause) -> bool {
+    fn leave_to_other_group(&self, at: usize, agent: &ServiceAgent, cause: StopCause) -> bool {
         let Some(other) = self.other_user(at) else { return false };
         let (stays, why) = match cause {
-            Cause::Failed => (self.is_mended(at), "was already restarted for group"),
-            Cause::From(first) => {
-                let goes = |disk: &Disk| disk.of_one || disk.at < at && self.other_user(disk.at).is_none();
+            StopCause::Failed => (self.was_restarted_by_other_group(at), "was already restarted for group"),
+            StopCause::From(first) => {
+                let goes = |disk: &DiskMember| disk.exclusive || disk.at < at && self.other_user(disk.at).is_none();
                 let below = self.disks.iter().filter(|disk| (first..=at).contains(&disk.at));
                 (!below.into_iter().any(goes), "keeps running for group")
             }
         };
         if stays {
-            self.note(Level::Info, format!("{} {why} {}", agent.word, other.key));
+            self.log(LogLevel::Info, format!("{} {why} {}", agent.word, other.key));
             let mut memory = self.memory();
             memory.ready &= !agent.is_warm();
             memory.failed.take_if(|failed| *failed == at);
@@ -148,9 +149,9 @@ impl Runner {
         stays
     }
 
-    async fn stop_agent(&self, at: usize, agent: &Agent) -> Result<(), MemberStopError> {
-        let _told = self.under_way(at, agent, What::Stopping);
-        self.is(at, agent, None);
+    async fn stop_agent(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
+        let _told = self.under_way(at, agent, ServiceActivity::Stopping);
+        self.report_state(at, agent, None);
         let result = match self.try_to_stop(at, agent).await {
             Err(why) => self.force(at, agent, why).await,
             stopped => stopped,
@@ -161,7 +162,7 @@ impl Runner {
                     "{}: {why}; it may still be running, but is treated as stopped (stop-fail ignore)",
                     agent.word
                 );
-                self.note(Level::Crit, text);
+                self.log(LogLevel::Crit, text);
                 Ok(())
             }
             result => result,
@@ -177,48 +178,52 @@ impl Runner {
     }
 
     /// Retries the stop until its timeout. Each result, good or bad, is verified by the service's status.
-    async fn try_to_stop(&self, at: usize, agent: &Agent) -> Result<(), MemberStopError> {
+    async fn try_to_stop(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
         let has_failed = self.memory().failed == Some(at);
-        let limit = match agent.patience_with_the_failed() {
+        let limit = match agent.stop_timeout_after_failure() {
             Some(short) if has_failed => short,
             _ => agent.stop_limit().await,
         };
         let begun = Instant::now();
         // One attempt may use the whole timeout, but quick failures are not retried for that long.
-        let (end, last) = (begun + limit, begun + limit.min(TRIES));
+        let (end, last) = (begun + limit, begun + limit.min(RETRY_WINDOW));
         let (mut pauses, mut before) = (pauses(), None);
-        self.note(Level::Info, format!("Running {}", agent.command(Action::Stop)));
+        self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Stop)));
         loop {
             let result = agent.stop(end.saturating_duration_since(Instant::now()), &self.turn).await;
             let why = match (result, agent.status(&self.turn).await) {
-                (Ok(stopped), State::Stopped | State::Mute) => {
-                    self.heard(agent, Action::Stop, &stopped.said);
+                (Ok(stopped), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
+                    self.log_output(agent, AgentAction::Stop, &stopped.output);
                     return Ok(());
                 }
-                (Ok(_), State::Unknown(why)) => {
-                    self.note(
-                        Level::Warn,
+                (Ok(_), AgentStatus::Unknown(why)) => {
+                    self.log(
+                        LogLevel::Warn,
                         format!("{}: stop succeeded but cannot be verified, assuming it is stopped: {why}", agent.word),
                     );
                     return Ok(());
                 }
                 // The status is inconclusive, but processes from the start are still alive.
-                (Err(failure), State::Mute) if self.memory().left.get(&at).is_some_and(Leftover::lives) => {
+                (Err(failure), AgentStatus::Inconclusive)
+                    if self.memory().left.get(&at).is_some_and(LeftoverGroup::is_alive) =>
+                {
                     MemberStopError::Action(failure)
                 }
-                (Err(failure), State::Stopped | State::Mute) => {
-                    self.note(
-                        Level::Warn,
+                (Err(failure), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
+                    self.log(
+                        LogLevel::Warn,
                         format!("{}: {failure}; ignored because the service is not running", agent.word),
                     );
                     return Ok(());
                 }
-                (_, State::Absent(why)) if !self.memory().has_run(at) => {
-                    self.note(Level::Warn, format!("{}: nothing to stop: {why}", agent.word));
+                (_, AgentStatus::Absent(why)) if !self.memory().has_run(at) => {
+                    self.log(LogLevel::Warn, format!("{}: nothing to stop: {why}", agent.word));
                     return Ok(());
                 }
-                (Ok(_), State::Running | State::Degraded(_)) => MemberStopError::StillRunning,
-                (Ok(_), State::Halfway(status) | State::Absent(status)) => MemberStopError::Unconfirmed { status },
+                (Ok(_), AgentStatus::Running | AgentStatus::Degraded(_)) => MemberStopError::StillRunning,
+                (Ok(_), AgentStatus::Partial(status) | AgentStatus::Absent(status)) => {
+                    MemberStopError::Unconfirmed { status }
+                }
                 (Err(failure), _) => MemberStopError::Action(failure),
             };
             // If the timeout cut this attempt short, the previous error is more informative.
@@ -227,27 +232,27 @@ impl Runner {
             if Instant::now() + pause >= last {
                 return Err(why);
             }
-            self.note(Level::Warn, format!("{}: {why}; trying again", agent.word));
+            self.log(LogLevel::Warn, format!("{}: {why}; trying again", agent.word));
             before = Some(why);
             tokio::time::sleep(pause).await;
         }
     }
 
     /// Sends SIGTERM and then SIGKILL to the processes from the service's start, and checks its status again.
-    async fn force(&self, at: usize, agent: &Agent, why: MemberStopError) -> Result<(), MemberStopError> {
+    async fn force(&self, at: usize, agent: &ServiceAgent, why: MemberStopError) -> Result<(), MemberStopError> {
         let left = self.memory().left.get(&at).cloned();
-        let Some(left) = left.filter(Leftover::lives) else { return Err(why) };
-        self.note(Level::Error, format!("{}: {why}; killing its processes", agent.word));
-        let gone = || poll_until(OBEY, LOOK, || !left.lives());
+        let Some(left) = left.filter(LeftoverGroup::is_alive) else { return Err(why) };
+        self.log(LogLevel::Error, format!("{}: {why}; killing its processes", agent.word));
+        let gone = || poll_until(SIGNAL_TIMEOUT, POLL_INTERVAL, || !left.is_alive());
         left.signal(Signal::TERM);
         if !gone().await {
             left.signal(Signal::KILL);
             gone().await;
         }
         // Zombies may look alive until init has reaped them.
-        let end = Instant::now() + OBEY;
+        let end = Instant::now() + SIGNAL_TIMEOUT;
         for pause in pauses() {
-            if matches!(agent.status(&self.turn).await, State::Stopped | State::Mute) {
+            if matches!(agent.status(&self.turn).await, AgentStatus::Stopped | AgentStatus::Inconclusive) {
                 return Ok(());
             }
             if Instant::now() + pause > end {
@@ -259,16 +264,16 @@ impl Runner {
     }
 
     /// Writes an agent's output to the debug log.
-    pub fn heard(&self, agent: &Agent, action: Action, said: &str) {
+    pub fn log_output(&self, agent: &ServiceAgent, action: AgentAction, said: &str) {
         if !said.is_empty() {
-            self.note(Level::Debug, format!("{} {} output: {said}", agent.word, action.word()));
+            self.log(LogLevel::Debug, format!("{} {} output: {said}", agent.word, action.word()));
         }
     }
 
     /// Sends a `MailTo` notification in the background.
-    pub fn send(&self, mail: &MailTo, occasion: Occasion) {
+    pub fn send(&self, mail: &MailTo, occasion: MailOccasion) {
         let shared = std::sync::Arc::clone(&self.shared);
-        mail.send(occasion, move |level, text| shared.note(level, text));
+        mail.send(occasion, move |level, text| shared.log(level, text));
     }
 }
 

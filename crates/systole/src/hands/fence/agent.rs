@@ -3,22 +3,22 @@
 use super::FenceError;
 use super::program::run;
 use super::secrets::Secrets;
-use super::switch::{ON_AGAIN, Power};
+use super::switch::{ON_AGAIN, PowerState};
 use std::path::PathBuf;
 use std::process::ExitStatus;
-use systole_config::fence::{Value, is_secret};
+use systole_config::fence::{SecretValue, is_secret};
 use systole_core::NodeName;
 
 /// A fence agent with its input.
-pub struct Agent {
+pub struct FenceAgent {
     program: PathBuf,
     lines: String,
     secrets: Secrets,
 }
 
-impl Agent {
+impl FenceAgent {
     /// Prepares the agent's input, reading any secret files.
-    pub fn new(program: PathBuf, node: &NodeName, options: &[(String, Value)]) -> Result<Agent, FenceError> {
+    pub fn new(program: PathBuf, node: &NodeName, options: &[(String, SecretValue)]) -> Result<FenceAgent, FenceError> {
         // To the agent for Proxmox, `nodename` is the hypervisor and not the machine to switch off.
         let mut lines = if program.ends_with("fence_pve") { String::new() } else { format!("nodename={node}\n") };
         let mut secrets = Secrets::default();
@@ -34,17 +34,17 @@ impl Agent {
             }
             lines.push_str(&format!("{name}={value}\n"));
         }
-        Ok(Agent { program, lines, secrets })
+        Ok(FenceAgent { program, lines, secrets })
     }
 
     /// Queries the power state with `status`, because `monitor` does not check the node's plug.
-    pub async fn look(&self) -> Result<Power, FenceError> {
+    pub async fn power_state(&self) -> Result<PowerState, FenceError> {
         let (status, output) = self.call("status").await?;
         // A failing shell or Python also exits with 2, but prints something else.
         let is_off = output.trim().is_empty() || output.to_ascii_lowercase().contains("status: off");
         match status.code() {
-            Some(0) => Ok(Power::On),
-            Some(2) if is_off => Ok(Power::Off),
+            Some(0) => Ok(PowerState::On),
+            Some(2) if is_off => Ok(PowerState::Off),
             _ => Err(self.failed("status", status, &output)),
         }
     }
@@ -52,7 +52,7 @@ impl Agent {
     /// Powers the node off and verifies that, because some agents always report success.
     pub async fn off(&self) -> Result<(), FenceError> {
         self.switch("off").await?;
-        self.look().await?.is_off()
+        self.power_state().await?.is_off()
     }
 
     /// Powers the node on. An agent without `reboot` only isolates the node from its disk or network; such a node is
@@ -85,6 +85,6 @@ impl Agent {
         let distrusts =
             ["certificate verify failed", "SSL certificate problem"].iter().any(|text| output.contains(text));
         let hint = if distrusts { "; for a self-signed certificate, add ssl_insecure=1" } else { "" };
-        FenceError::Agent { action, status, hint, output: self.secrets.said(output) }
+        FenceError::Agent { action, status, hint, output: self.secrets.redacted_tail(output) }
     }
 }

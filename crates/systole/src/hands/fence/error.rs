@@ -1,7 +1,7 @@
 //! The errors of fence devices. No variant contains a secret.
 
 use super::switch::FOREIGN;
-use crate::hands::agent::process::exit_words;
+use crate::hands::agent::process::describe_exit;
 use crate::time::{ms, span};
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -37,11 +37,11 @@ pub enum FenceError {
     MissingProgram(String),
     #[error("cannot run {program}: {reason}")]
     Spawn { program: PathBuf, reason: String },
-    #[error("fence agent action `{action}` failed ({}{hint}){output}", exit_words(*status))]
+    #[error("fence agent action `{action}` failed ({}{hint}){output}", describe_exit(*status))]
     Agent { action: &'static str, status: ExitStatus, hint: &'static str, output: String },
     #[error("unknown stonith type {0}; `stonith -L` lists the types")]
     UnknownPlugin(String),
-    #[error("`stonith {arguments}` failed ({}){output}; check the system log and these parameters: {parameters}", exit_words(*status))]
+    #[error("`stonith {arguments}` failed ({}){output}; check the system log and these parameters: {parameters}", describe_exit(*status))]
     Plugin { arguments: String, status: ExitStatus, output: String, parameters: String },
     #[error("no response from the `{option}=` URL{output}{hint}")]
     NoResponse { option: &'static str, output: String, hint: &'static str },

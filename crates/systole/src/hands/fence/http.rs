@@ -2,11 +2,11 @@
 
 use super::FenceError;
 use super::secrets::Secrets;
-use super::switch::{ON_AGAIN, Power};
+use super::switch::{ON_AGAIN, PowerState};
 use crate::hands::curl::{Curl, option};
 use std::time::Duration;
-use systole_config::Hook;
-use systole_config::fence::{Http, Switch, Trust, Value, is_header};
+use systole_config::Webhook;
+use systole_config::fence::{HttpFenceConfig, PowerRequest, SecretValue, TlsTrust, is_header};
 use tokio::time::{Instant, sleep};
 
 /// The bytes of a response that are searched for the expected text.
@@ -15,7 +15,7 @@ const ANSWER: u64 = 256 * 1024;
 const PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(1)];
 
 /// An HTTP device, with its requests as curl options.
-pub struct Server {
+pub struct HttpFence {
     off: String,
     on: Option<String>,
     is: String,
@@ -25,13 +25,13 @@ pub struct Server {
     secrets: Secrets,
 }
 
-impl Server {
+impl HttpFence {
     /// Prepares the requests, reading any secret files.
-    pub fn new(http: &Http, deadline: Duration) -> Result<Server, FenceError> {
+    pub fn new(http: &HttpFenceConfig, deadline: Duration) -> Result<HttpFence, FenceError> {
         let mut secrets = Secrets::default();
         let common = common(http, &mut secrets)?;
         let is = url("is", &http.is, &mut secrets)? + &common;
-        let mut request = |name, Switch { url: address, body }: &Switch| {
+        let mut request = |name, PowerRequest { url: address, body }: &PowerRequest| {
             let mut options = url(name, address, &mut secrets)? + &common;
             options.extend(http.method.iter().map(|method| option("request", method)));
             // Without a length some servers refuse a POST.
@@ -45,15 +45,18 @@ impl Server {
             Ok::<_, FenceError>(options)
         };
         let (off, on) = (request("off", &http.off)?, http.on.as_ref().map(|on| request("on", on)).transpose()?);
-        Ok(Server { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
+        Ok(HttpFence { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
     }
 
     /// Queries the power state.
-    pub async fn look(&self) -> Result<Power, FenceError> {
+    pub async fn power_state(&self) -> Result<PowerState, FenceError> {
         let answer = self.call("is", &self.is).await??;
-        match (holds(&answer, &self.expect), self.expect_on.as_deref().map(|word| holds(&answer, word))) {
-            (true, None | Some(false)) => Ok(Power::Off),
-            (false, None | Some(true)) => Ok(Power::On),
+        match (
+            contains_words(&answer, &self.expect),
+            self.expect_on.as_deref().map(|word| contains_words(&answer, word)),
+        ) {
+            (true, None | Some(false)) => Ok(PowerState::Off),
+            (false, None | Some(true)) => Ok(PowerState::On),
             (true, Some(true)) => Err(FenceError::AmbiguousState),
             (false, Some(false)) => Err(FenceError::UnknownState),
         }
@@ -61,24 +64,24 @@ impl Server {
 
     /// Powers the node off and waits for the device to confirm it.
     pub async fn off(&self) -> Result<(), FenceError> {
-        self.switch("off", &self.off, Power::Off).await
+        self.switch("off", &self.off, PowerState::Off).await
     }
 
     /// Powers the node on, if `on=` is configured.
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         let Some(on) = &self.on else { return Ok("stays off, because its fence line has no `on=`") };
-        self.switch("on", on, Power::On).await.map(|()| ON_AGAIN)
+        self.switch("on", on, PowerState::On).await.map(|()| ON_AGAIN)
     }
 
-    async fn switch(&self, name: &'static str, request: &str, wanted: Power) -> Result<(), FenceError> {
+    async fn switch(&self, name: &'static str, request: &str, wanted: PowerState) -> Result<(), FenceError> {
         // Give up before the deadline, so that the error is more specific than a timeout.
         let (end, mut pause) = (Instant::now() + self.deadline.mul_f32(0.8), PAUSES[0]);
         // Check the state even after a refusal: cloud APIs refuse to stop a stopped instance.
         let refused = self.call(name, request).await?.err();
         loop {
-            let why = match self.look().await {
+            let why = match self.power_state().await {
                 Ok(power) if power == wanted => return Ok(()),
-                Ok(Power::Off) => FenceError::NotPoweredOn { expect: self.expect.clone() },
+                Ok(PowerState::Off) => FenceError::NotPoweredOn { expect: self.expect.clone() },
                 Ok(_) => FenceError::NotPoweredOff { expect: self.expect.clone() },
                 Err(why) => why,
             };
@@ -100,7 +103,7 @@ impl Server {
                 Some(77) => "; the cacert= file must be readable by the user `nobody`",
                 _ => "",
             };
-            FenceError::NoResponse { option: name, output: self.secrets.said(&error.to_string()), hint }
+            FenceError::NoResponse { option: name, output: self.secrets.redacted_tail(&error.to_string()), hint }
         })?;
         Ok(match response.status {
             200..300 => Ok(response.body),
@@ -110,21 +113,21 @@ impl Server {
     }
 }
 
-fn url(name: &'static str, value: &Value, secrets: &mut Secrets) -> Result<String, FenceError> {
+fn url(name: &'static str, value: &SecretValue, secrets: &mut Secrets) -> Result<String, FenceError> {
     let url = secrets.read(value)?;
-    Hook::parse(&url).ok_or(FenceError::InvalidUrl(name))?;
+    Webhook::parse(&url).ok_or(FenceError::InvalidUrl(name))?;
     secrets.add(&url, "the URL");
     Ok(option("url", &url))
 }
 
 /// Returns the curl options that all requests share.
-fn common(http: &Http, secrets: &mut Secrets) -> Result<String, FenceError> {
+fn common(http: &HttpFenceConfig, secrets: &mut Secrets) -> Result<String, FenceError> {
     let mut options = match &http.trust {
-        Trust::System => String::new(),
-        Trust::Authority(path) => option("cacert", &path.to_string_lossy()),
+        TlsTrust::System => String::new(),
+        TlsTrust::Authority(path) => option("cacert", &path.to_string_lossy()),
         // curl checks the pinned key even with `insecure`.
-        Trust::Pin(pin) => option("pinnedpubkey", pin) + "insecure\n",
-        Trust::Any => "insecure\n".to_owned(),
+        TlsTrust::Pin(pin) => option("pinnedpubkey", pin) + "insecure\n",
+        TlsTrust::Any => "insecure\n".to_owned(),
     };
     for header in &http.headers {
         let header = Some(secrets.read(header)?).filter(|header| is_header(header));
@@ -141,7 +144,7 @@ fn common(http: &Http, secrets: &mut Secrets) -> Result<String, FenceError> {
 }
 
 /// Searches for whole words, ignoring case and whitespace: `off` matches neither `power_off_delay` nor `offline`.
-fn holds(answer: &str, expected: &str) -> bool {
+fn contains_words(answer: &str, expected: &str) -> bool {
     let (answer, expected) = (pieces(answer), pieces(expected));
     !expected.is_empty() && answer.windows(expected.len()).any(|there| there == expected)
 }
@@ -162,6 +165,6 @@ fn the_word_is_found_whole() {
         (r#"{"output":true,"timer":false}"#, r#""output":false"#, false),
         ("", "off", false),
     ] {
-        assert_eq!(holds(answer, expected), there, "{answer}");
+        assert_eq!(contains_words(answer, expected), there, "{answer}");
     }
 }

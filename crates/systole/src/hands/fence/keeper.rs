@@ -1,17 +1,17 @@
 //! Manages the fence devices of one peer: tries them in order, powers the peer on again afterwards, and polls them
 //! while idle.
 
-use super::evidence::{Evidence, Poll};
-use super::switch::{Power, REST, Switch};
-use super::switch_tests::SwitchTests;
+use super::evidence::{DeviceHealth, DevicePoll};
+use super::switch::{FenceDriver, POWER_CYCLE_DELAY, PowerState};
+use super::switch_tests::FenceTestMonitor;
 use super::{FenceError, answer};
-use crate::bridge::Level;
-use crate::hands::asks::Request;
+use crate::bridge::LogLevel;
+use crate::hands::asks::HeartRequest;
 use crate::hands::task::{Locked, Task};
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::time::ms;
 use std::time::Duration;
-use systole_core::{Answer, Ask, NodeName, Timing};
+use systole_core::{ClusterRequest, ClusterResponse, NodeName, Timing};
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -27,7 +27,7 @@ const IDLE_FACTOR: u32 = 5;
 
 /// The polling intervals and delays of a fence task.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct FenceTiming {
     /// The interval between successful polls.
     pub every: Duration,
     /// The delay after the first failed poll. It doubles, because some BMCs lock out a user after repeated failures.
@@ -39,42 +39,48 @@ pub struct Pace {
     pub rest: Duration,
 }
 
-impl Pace {
+impl FenceTiming {
     /// Derives the intervals from `keepalive` and `deadtime`.
-    pub fn of(timing: &Timing) -> Pace {
+    pub fn of(timing: &Timing) -> FenceTiming {
         let (every, beat) = (timing.deadtime().max(SHORTEST_PAUSE), 2 * timing.keepalive() + Duration::from_secs(1));
-        Pace { every, again: (every / 2).min(Duration::from_secs(3)), overdue: every * 3 / 4, beat, rest: REST }
+        FenceTiming {
+            every,
+            again: (every / 2).min(Duration::from_secs(3)),
+            overdue: every * 3 / 4,
+            beat,
+            rest: POWER_CYCLE_DELAY,
+        }
     }
 }
 
 /// The task that owns the fence devices of one peer.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct FenceWorker {
     node: NodeName,
-    devices: Vec<(Switch, Locked<Evidence>)>,
-    asker: Sender<Request>,
-    reports: UnboundedSender<Report>,
-    pace: Pace,
+    devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
+    asker: Sender<HeartRequest>,
+    reports: UnboundedSender<TaskReport>,
+    pace: FenceTiming,
     /// The devices that were sent an off request. One that timed out may still have executed it.
     shot: Vec<usize>,
     /// When to power those devices on again.
     on_at: Option<Instant>,
 }
 
-impl Keeper {
+impl FenceWorker {
     /// Creates the task. `devices` are tried in the given order.
     pub fn new(
         node: &NodeName,
-        devices: Vec<(Switch, Locked<Evidence>)>,
-        asker: Sender<Request>,
-        reports: UnboundedSender<Report>,
-        pace: Pace,
-    ) -> Keeper {
-        Keeper { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
+        devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
+        asker: Sender<HeartRequest>,
+        reports: UnboundedSender<TaskReport>,
+        pace: FenceTiming,
+    ) -> FenceWorker {
+        FenceWorker { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
     }
 
     /// Serves fence requests. A request cancels a running poll, because many devices accept only one client at a time.
-    pub async fn serve(mut self, switch_tests: SwitchTests, mut questions: Receiver<bool>) {
+    pub async fn serve(mut self, switch_tests: FenceTestMonitor, mut questions: Receiver<bool>) {
         // A state directory that hangs must not prevent fencing.
         let _ = timeout(STATUS_WITHIN, switch_tests.refresh()).await;
         let (mut test_at, mut again) = (Instant::now(), self.pace.again);
@@ -88,7 +94,7 @@ impl Keeper {
         loop {
             let test = async {
                 sleep_until(test_at).await;
-                (Instant::now(), self.test(overdue.max(self.pace.overdue)).await)
+                (Instant::now(), self.poll_devices(overdue.max(self.pace.overdue)).await)
             };
             tokio::select! {
                 biased;
@@ -136,7 +142,7 @@ impl Keeper {
                 continue;
             } else if let Some(why) = failed_test {
                 Err(FenceError::FailedTest(why))
-            } else if lies && switch.look().await != Ok(Power::On) {
+            } else if lies && switch.power_state().await != Ok(PowerState::On) {
                 Err(FenceError::FalseOff)
             } else if shoot {
                 self.shot.retain(|known| *known != at);
@@ -146,12 +152,12 @@ impl Keeper {
                 self.report(evidence.lock().report());
                 off
             } else {
-                switch.look().await.and_then(Power::is_off)
+                switch.power_state().await.and_then(PowerState::is_off)
             };
             let Err(why) = off else {
                 if !whys.is_empty() && shoot {
                     self.note(
-                        Level::Warn,
+                        LogLevel::Warn,
                         format!(
                             "{switch} switched {} off after other fence devices failed: {}",
                             self.node,
@@ -172,9 +178,9 @@ impl Keeper {
         for at in std::mem::take(&mut self.shot).into_iter().rev() {
             let (node, (switch, _)) = (&self.node, &self.devices[at]);
             match switch.on().await {
-                Ok(said) => self.note(Level::Notice, format!("{node} {said} ({switch})")),
+                Ok(said) => self.note(LogLevel::Notice, format!("{node} {said} ({switch})")),
                 Err(why) => self.note(
-                    Level::Error,
+                    LogLevel::Error,
                     format!("{node} may still be off, because fence device {switch} failed to power it on: {why}"),
                 ),
             }
@@ -182,19 +188,19 @@ impl Keeper {
     }
 
     /// Polls all devices without switching. Returns the total duration if all are healthy.
-    async fn test(&self, overdue: Duration) -> Option<Duration> {
+    async fn poll_devices(&self, overdue: Duration) -> Option<Duration> {
         let (mut polls, mut took) = (Vec::new(), Duration::ZERO);
         for (switch, evidence) in &self.devices {
             let begun = Instant::now();
             let power = self.request_status(switch, evidence, overdue).await;
             took += begun.elapsed();
             polls.push(match power {
-                Ok(Power::Off) if self.lies(switch).await => Poll::Lied,
-                Ok(power) => Poll::Answered(power),
-                Err(why) => Poll::Failed { why: why.to_string(), begun },
+                Ok(PowerState::Off) if self.reports_false_off(switch).await => DevicePoll::Lied,
+                Ok(power) => DevicePoll::Answered(power),
+                Err(why) => DevicePoll::Failed { why: why.to_string(), begun },
             });
         }
-        let known = polls.iter().any(|poll| *poll != Poll::Answered(Power::Foreign));
+        let known = polls.iter().any(|poll| *poll != DevicePoll::Answered(PowerState::Foreign));
         for ((_, evidence), poll) in self.devices.iter().zip(polls) {
             let mut evidence = evidence.lock();
             evidence.record(poll, known);
@@ -206,12 +212,12 @@ impl Keeper {
     /// Reports a device that is overdue, and goes on waiting for it: the timeout of a request may be a minute.
     async fn request_status(
         &self,
-        switch: &Switch,
-        evidence: &Locked<Evidence>,
+        switch: &FenceDriver,
+        evidence: &Locked<DeviceHealth>,
         overdue: Duration,
-    ) -> Result<Power, FenceError> {
+    ) -> Result<PowerState, FenceError> {
         let since = evidence.lock().failing_since.unwrap_or_else(Instant::now);
-        let mut request = std::pin::pin!(switch.look());
+        let mut request = std::pin::pin!(switch.power_state());
         if let Ok(power) = timeout_at(since + overdue, &mut request).await {
             return power;
         }
@@ -221,25 +227,25 @@ impl Keeper {
     }
 
     /// Returns true if a heartbeat arrives between two "off" responses from the device.
-    async fn lies(&self, switch: &Switch) -> bool {
+    async fn reports_false_off(&self, switch: &FenceDriver) -> bool {
         sleep(self.pace.beat).await;
         let from = Instant::now();
         sleep(self.pace.beat).await;
-        self.was_heard_since(from).await && switch.look().await == Ok(Power::Off)
+        self.was_heard_since(from).await && switch.power_state().await == Ok(PowerState::Off)
     }
 
     async fn was_heard_since(&self, from: Instant) -> bool {
         let ((reply, status), span) = (oneshot::channel(), ms(from.elapsed()));
-        let _ = self.asker.try_send(Request { ask: Ask::Status, who: "the fence".to_owned(), reply });
-        let Ok(Ok(Answer::Status(status))) = timeout(STATUS_WITHIN, status).await else { return false };
+        let _ = self.asker.try_send(HeartRequest { ask: ClusterRequest::Status, who: "the fence".to_owned(), reply });
+        let Ok(Ok(ClusterResponse::Status(status))) = timeout(STATUS_WITHIN, status).await else { return false };
         status.nodes.iter().any(|node| node.name == self.node && node.last_beat_ms.is_some_and(|age| age < span))
     }
 
-    fn note(&self, level: Level, text: String) {
-        self.report(Report::Note { level, text });
+    fn note(&self, level: LogLevel, text: String) {
+        self.report(TaskReport::Log { level, text });
     }
 
-    fn report(&self, report: Report) {
+    fn report(&self, report: TaskReport) {
         // The channel closes when the process exits.
         let _ = self.reports.send(report);
     }

@@ -1,13 +1,13 @@
 //! Reads the option values of a fence device at each use, and redacts the secret ones from program output.
 
 use super::FenceError;
-use crate::hands::agent::capture::Capture;
+use crate::hands::agent::capture::OutputCapture;
 use crate::text::clean;
 use rustix::fs::OFlags;
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use systole_config::fence::Value;
+use systole_config::fence::SecretValue;
 use systole_config::plain_text;
 
 const FILE_MAX: u64 = 16 * 1024;
@@ -20,10 +20,10 @@ pub struct Secrets(Vec<(String, String)>);
 
 impl Secrets {
     /// Returns a value as one line. A value from a file is registered as a secret.
-    pub fn read(&mut self, value: &Value) -> Result<String, FenceError> {
+    pub fn read(&mut self, value: &SecretValue) -> Result<String, FenceError> {
         let path = match value {
-            Value::Text(text) => return Ok(text.clone()),
-            Value::File(path) => path,
+            SecretValue::Text(text) => return Ok(text.clone()),
+            SecretValue::File(path) => path,
         };
         let text = text_of(path)?;
         match text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>()[..] {
@@ -47,11 +47,11 @@ impl Secrets {
 
     /// Returns `: ` and the last lines of `output`, or an empty string. Redacts before truncating, because half a
     /// secret would not match.
-    pub fn said(&self, output: &str) -> String {
-        let mut capture = Capture::default();
+    pub fn redacted_tail(&self, output: &str) -> String {
+        let mut capture = OutputCapture::default();
         let hide = |text: String, (secret, shown): &(String, String)| text.replace(secret, shown);
         capture.push(self.0.iter().fold(output.to_owned(), hide).as_bytes());
-        clean(&capture.said(), OUTPUT_MAX)
+        clean(&capture.error_suffix(), OUTPUT_MAX)
     }
 }
 
@@ -77,7 +77,7 @@ pub fn text_of(path: &Path) -> Result<String, FenceError> {
 fn a_password_in_latin_1_is_refused_instead_of_altered() -> std::io::Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, b"#p\xe4ss\n")?;
-    let read = Secrets::default().read(&Value::File(file.path().into()));
+    let read = Secrets::default().read(&SecretValue::File(file.path().into()));
     assert_eq!(read, Err(FenceError::NotUtf8(file.path().into())));
     Ok(())
 }

@@ -4,15 +4,15 @@
 use super::FenceError;
 use super::program::run;
 use super::secrets::{OUTPUT_MAX, Secrets, text_of};
-use super::switch::Power;
+use super::switch::PowerState;
 use crate::text::clean;
 use std::path::PathBuf;
-use systole_config::fence::Value;
+use systole_config::fence::SecretValue;
 use systole_config::find_node;
 use systole_core::NodeName;
 
 /// A stonith plugin with its parameters.
-pub struct Plugin {
+pub struct StonithPlugin {
     program: PathBuf,
     node: NodeName,
     kind: String,
@@ -21,25 +21,30 @@ pub struct Plugin {
     secrets: Secrets,
 }
 
-impl Plugin {
+impl StonithPlugin {
     /// Prepares the parameters, reading their file if there is one.
-    pub fn new(program: PathBuf, node: NodeName, kind: &str, parameters: &Value) -> Result<Plugin, FenceError> {
+    pub fn new(
+        program: PathBuf,
+        node: NodeName,
+        kind: &str,
+        parameters: &SecretValue,
+    ) -> Result<StonithPlugin, FenceError> {
         let parameters = match parameters {
-            Value::Text(text) => text.clone(),
-            Value::File(path) => text_of(path)?,
+            SecretValue::Text(text) => text.clone(),
+            SecretValue::File(path) => text_of(path)?,
         };
         // Redact every parameter: only the plugin knows which is the password.
         let mut secrets = Secrets::default();
         let lines = parameters.lines().filter(|line| !line.starts_with('#'));
         lines.flat_map(str::split_whitespace).for_each(|word| secrets.add(word, "***"));
-        Ok(Plugin { program, node, kind: kind.to_owned(), parameters: parameters + "\n", secrets })
+        Ok(StonithPlugin { program, node, kind: kind.to_owned(), parameters: parameters + "\n", secrets })
     }
 
     /// Checks that the plugin lists the node and that its device responds.
-    pub async fn look(&self) -> Result<Power, FenceError> {
+    pub async fn power_state(&self) -> Result<PowerState, FenceError> {
         match self.listed().await? {
-            Some(_) => self.call(&["-S"]).await.map(|_| Power::Untold),
-            None => Ok(Power::Foreign),
+            Some(_) => self.call(&["-S"]).await.map(|_| PowerState::Unknown),
+            None => Ok(PowerState::Foreign),
         }
     }
 
@@ -70,6 +75,11 @@ impl Plugin {
             return Err(FenceError::UnknownPlugin(kind.to_owned()));
         }
         let parameters = clean(&names.split_whitespace().collect::<Vec<_>>().join(" "), OUTPUT_MAX);
-        Err(FenceError::Plugin { arguments: words.join(" "), status, output: self.secrets.said(&output), parameters })
+        Err(FenceError::Plugin {
+            arguments: words.join(" "),
+            status,
+            output: self.secrets.redacted_tail(&output),
+            parameters,
+        })
     }
 }

@@ -1,65 +1,65 @@
 //! The common interface of all fence devices: query, power off and power on. Every operation has a timeout.
 
 use super::FenceError;
-use super::agent::Agent;
-use super::http::Server;
-use super::stonith::Plugin;
+use super::agent::FenceAgent;
+use super::http::HttpFence;
+use super::stonith::StonithPlugin;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_config::fence::{Device, Way};
+use systole_config::fence::{FenceDevice, FenceMethod};
 use systole_core::NodeName;
 
 /// The delay between off and on. A power supply could bridge a shorter gap and keep the node running.
-pub const REST: Duration = Duration::from_secs(5);
+pub const POWER_CYCLE_DELAY: Duration = Duration::from_secs(5);
 /// The message for a device that controls only other nodes.
 pub const FOREIGN: &str = "the node is not in the device's host list";
-/// The result of [`Switch::on`] if the node was powered on.
+/// The result of [`FenceDriver::on`] if the node was powered on.
 pub const ON_AGAIN: &str = "is switched on again";
 
 /// The power state that a device reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Power {
+pub enum PowerState {
     On,
     Off,
     /// The device can reset the node, but cannot report its state.
-    Untold,
+    Unknown,
     /// The device controls only other nodes.
     Foreign,
 }
 
-impl Power {
+impl PowerState {
     pub(super) fn is_off(self) -> Result<(), FenceError> {
         match self {
-            Power::Off => Ok(()),
-            Power::On => Err(FenceError::StillOn),
-            Power::Untold => Err(FenceError::NoPowerState),
-            Power::Foreign => Err(FenceError::UnknownNode),
+            PowerState::Off => Ok(()),
+            PowerState::On => Err(FenceError::StillOn),
+            PowerState::Unknown => Err(FenceError::NoPowerState),
+            PowerState::Foreign => Err(FenceError::UnknownNode),
         }
     }
 }
 
 /// A fence device for one node.
 #[derive(Debug, Clone)]
-pub struct Switch {
+pub struct FenceDriver {
     node: NodeName,
-    device: Device,
+    device: FenceDevice,
 }
 
 /// A device with its secrets, for one use.
-enum Opened {
-    Http(Server),
-    Agent(Agent),
-    Stonith(Plugin),
+enum OpenedDevice {
+    Http(HttpFence),
+    Agent(FenceAgent),
+    Stonith(StonithPlugin),
 }
 
-impl Switch {
+impl FenceDriver {
     /// Returns the devices of a node, in the order in which they are tried.
-    pub fn all_of(configuration: &Configuration, node: &NodeName) -> Vec<Switch> {
+    pub fn all_of(configuration: &Configuration, node: &NodeName) -> Vec<FenceDriver> {
         let fences = configuration.fences.iter().filter(|fence| fence.node == *node);
-        fences.map(|fence| Switch { node: node.clone(), device: fence.device.clone() }).collect()
+        fences.map(|fence| FenceDriver { node: node.clone(), device: fence.device.clone() }).collect()
     }
 
     /// Changes whenever the device might switch another machine, and holds no secret.
@@ -73,25 +73,25 @@ impl Switch {
     }
 
     /// Returns true if `other` names the same plug.
-    pub fn is_same_plug(&self, other: &Device) -> bool {
+    pub fn is_same_plug(&self, other: &FenceDevice) -> bool {
         self.device.is_same_plug(other)
     }
 
     /// Returns true for a dummy device that fences nothing.
     pub fn pretends(&self) -> bool {
-        self.device.pretends()
+        self.device.is_dummy()
     }
 
     /// Queries the power state without switching.
     ///
     /// # Errors
     /// Fails if the device cannot be reached or its response is unclear.
-    pub async fn look(&self) -> Result<Power, FenceError> {
+    pub async fn power_state(&self) -> Result<PowerState, FenceError> {
         self.within(async {
             match self.open().await? {
-                Opened::Http(server) => server.look().await,
-                Opened::Agent(agent) => agent.look().await,
-                Opened::Stonith(plugin) => plugin.look().await,
+                OpenedDevice::Http(server) => server.power_state().await,
+                OpenedDevice::Agent(agent) => agent.power_state().await,
+                OpenedDevice::Stonith(plugin) => plugin.power_state().await,
             }
         })
         .await
@@ -104,9 +104,9 @@ impl Switch {
     pub async fn off(&self) -> Result<(), FenceError> {
         self.within(async {
             match self.open().await? {
-                Opened::Http(server) => server.off().await,
-                Opened::Agent(agent) => agent.off().await,
-                Opened::Stonith(plugin) => plugin.reset().await,
+                OpenedDevice::Http(server) => server.off().await,
+                OpenedDevice::Agent(agent) => agent.off().await,
+                OpenedDevice::Stonith(plugin) => plugin.reset().await,
             }
         })
         .await
@@ -119,9 +119,9 @@ impl Switch {
     pub async fn on(&self) -> Result<&'static str, FenceError> {
         self.within(async {
             match self.open().await? {
-                Opened::Http(server) => server.on().await,
-                Opened::Agent(agent) => agent.on().await,
-                Opened::Stonith(_) => Ok("reboots by itself after the reset"),
+                OpenedDevice::Http(server) => server.on().await,
+                OpenedDevice::Agent(agent) => agent.on().await,
+                OpenedDevice::Stonith(_) => Ok("reboots by itself after the reset"),
             }
         })
         .await
@@ -134,25 +134,27 @@ impl Switch {
     }
 
     /// Reads the device's secrets on a blocking thread, because the disk may hang.
-    async fn open(&self) -> Result<Opened, FenceError> {
-        let Switch { node, device } = self.clone();
+    async fn open(&self) -> Result<OpenedDevice, FenceError> {
+        let FenceDriver { node, device } = self.clone();
         let open = move || {
             let program = device
-                .places()
+                .program_paths()
                 .into_iter()
                 .find(|place| place.exists())
-                .ok_or_else(|| FenceError::MissingProgram(device.missing()))?;
-            Ok(match &device.way {
-                Way::Http(http) => Opened::Http(Server::new(http, device.deadline)?),
-                Way::Agent { options, .. } => Opened::Agent(Agent::new(program, &node, options)?),
-                Way::Stonith { kind, parameters } => Opened::Stonith(Plugin::new(program, node, kind, parameters)?),
+                .ok_or_else(|| FenceError::MissingProgram(device.not_installed_message()))?;
+            Ok(match &device.method {
+                FenceMethod::Http(http) => OpenedDevice::Http(HttpFence::new(http, device.deadline)?),
+                FenceMethod::Agent { options, .. } => OpenedDevice::Agent(FenceAgent::new(program, &node, options)?),
+                FenceMethod::Stonith { kind, parameters } => {
+                    OpenedDevice::Stonith(StonithPlugin::new(program, node, kind, parameters)?)
+                }
             })
         };
         tokio::task::spawn_blocking(open).await.map_err(|_| FenceError::Interrupted)?
     }
 }
 
-impl fmt::Display for Switch {
+impl fmt::Display for FenceDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.device.fmt(f)
     }

@@ -1,56 +1,57 @@
 //! Follows the results of `systole fence test` for one node, and reports a fence that must not be trusted without one.
 //! The command writes its results to a file, because it also works without a daemon.
 
-use super::evidence::Evidence;
-use super::switch::Switch;
+use super::evidence::DeviceHealth;
+use super::switch::FenceDriver;
 use crate::hands::task::Locked;
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
 use crate::state::fences;
 use std::path::{Path, PathBuf};
-use systole_config::{Configuration, Fence};
+use systole_config::{Configuration, NodeFence};
 use systole_core::NodeName;
-use systole_core::level::Storage;
+use systole_core::level::StorageKind;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Monitors the test results for the devices of one peer.
 #[derive(Debug)]
-pub struct SwitchTests {
+pub struct FenceTestMonitor {
     node: NodeName,
     state_dir: PathBuf,
-    devices: Vec<Device>,
+    devices: Vec<MonitoredDevice>,
     /// The first group with a shared disk that the node may run.
     shared_disk: Option<String>,
-    reports: UnboundedSender<Report>,
+    reports: UnboundedSender<TaskReport>,
 }
 
 #[derive(Debug)]
-struct Device {
+struct MonitoredDevice {
     fingerprint: String,
-    evidence: Locked<Evidence>,
+    evidence: Locked<DeviceHealth>,
     /// Another node whose fence line names the same plug.
     also_for: Option<NodeName>,
 }
 
-impl SwitchTests {
+impl FenceTestMonitor {
     /// Creates the monitor without reading the results yet.
     pub fn new(
         configuration: &Configuration,
         node: &NodeName,
-        devices: &[(Switch, Locked<Evidence>)],
+        devices: &[(FenceDriver, Locked<DeviceHealth>)],
         state_dir: &Path,
-        reports: UnboundedSender<Report>,
-    ) -> SwitchTests {
-        let device = |(switch, evidence): &(Switch, Locked<Evidence>)| {
-            let is_twin = |fence: &&Fence| fence.node != *node && switch.is_same_plug(&fence.device);
+        reports: UnboundedSender<TaskReport>,
+    ) -> FenceTestMonitor {
+        let device = |(switch, evidence): &(FenceDriver, Locked<DeviceHealth>)| {
+            let is_twin = |fence: &&NodeFence| fence.node != *node && switch.is_same_plug(&fence.device);
             let also_for = configuration.fences.iter().find(is_twin).map(|fence| fence.node.clone());
-            Device { fingerprint: switch.fingerprint(), evidence: evidence.clone(), also_for }
+            MonitoredDevice { fingerprint: switch.fingerprint(), evidence: evidence.clone(), also_for }
         };
         let mut groups = configuration.safeguards().groups.into_iter().filter(|group| group.nodes.contains(node));
-        let shared = groups.find(|group| matches!(group.storage, Storage::SharedDisk | Storage::UnsafeSharedDisk));
+        let shared =
+            groups.find(|group| matches!(group.storage, StorageKind::SharedDisk | StorageKind::UnsafeSharedDisk));
         let shared_disk = shared.map(|group| group.label);
         let devices = devices.iter().map(device).collect();
-        SwitchTests { node: node.clone(), state_dir: state_dir.to_owned(), devices, shared_disk, reports }
+        FenceTestMonitor { node: node.clone(), state_dir: state_dir.to_owned(), devices, shared_disk, reports }
     }
 
     /// Reloads the results and updates the findings. While the file is unreadable, the previous results apply.
@@ -58,7 +59,7 @@ impl SwitchTests {
         self.save_refusals().await;
         let state_dir = self.state_dir.clone();
         if let Ok(Some(results)) = tokio::task::spawn_blocking(move || fences::read(&state_dir)).await {
-            for Device { fingerprint, evidence, .. } in &self.devices {
+            for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
                 let (result, mut evidence) = (results.get(fingerprint).cloned().unwrap_or_default(), evidence.lock());
                 let refusal = if evidence.refusal_unsaved {
                     evidence.refusal.clone()
@@ -73,13 +74,13 @@ impl SwitchTests {
         }
         let about = FindingKind::FenceTest.of(&self.node);
         let _ = self.reports.send(match self.missing_test() {
-            Some(text) => Report::Found(Finding::new(about, text)),
-            None => Report::Mended(about),
+            Some(text) => TaskReport::Found(Finding::new(about, text)),
+            None => TaskReport::Resolved(about),
         });
     }
 
     async fn save_refusals(&self) {
-        for Device { fingerprint, evidence, .. } in &self.devices {
+        for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
             if !std::mem::take(&mut evidence.lock().refusal_unsaved) {
                 continue;
             }
@@ -94,7 +95,8 @@ impl SwitchTests {
     /// Explains why a test is required, if it is. A passed test also excuses two identical fence lines, because one
     /// address may lead to a different device from each node.
     fn missing_test(&self) -> Option<String> {
-        let (node, is_unproven) = (&self.node, |device: &Device| !device.evidence.lock().switch_test.is_passed());
+        let (node, is_unproven) =
+            (&self.node, |device: &MonitoredDevice| !device.evidence.lock().switch_test.is_passed());
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
             return Some(format!(
                 "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \

@@ -4,13 +4,13 @@
 mod programs;
 mod readiness;
 
-use super::switch::Power;
+use super::switch::PowerState;
 use super::*;
 use crate::hands::testing::{LONG, configuration, skip_time, until};
 use crate::protocol::FindingKind;
 use std::time::Duration;
-use systole_config::{SourceFile, Sources, Surroundings};
-use systole_core::Answer;
+use systole_config::{ConfigSources, HostFacts, SourceFile};
+use systole_core::ClusterResponse;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -26,17 +26,17 @@ fn with(lines: &str) -> Configuration {
     let file =
         |text: &str| Ok(SourceFile { path: "x".into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 });
     let ha_cf = file(&format!("node alpha beta\nbcast eth0\n{lines}\n"));
-    let sources = Sources {
+    let sources = ConfigSources {
         ha_cf,
         haresources: file("alpha 192.0.2.1/24/eth0\n"),
         authkeys: file("auth 1\n1 sha1 a-long-secret\n"),
     };
-    let reading = systole_config::read(&sources, &Surroundings { uname: "alpha".into(), ..Surroundings::default() });
+    let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..HostFacts::default() });
     reading.configuration.unwrap_or_else(|| panic!("{:#?}", reading.diagnostics))
 }
 
-fn switch(line: &str) -> Switch {
-    Switch::all_of(&with(line), &beta()).remove(0)
+fn switch(line: &str) -> FenceDriver {
+    FenceDriver::all_of(&with(line), &beta()).remove(0)
 }
 
 #[derive(Debug, Default)]
@@ -92,30 +92,31 @@ impl Plug {
 }
 
 /// The fence tasks of a node, with a fake heart process that reports whether beta sends heartbeats.
-struct Node {
-    fences: Fences,
-    reports: UnboundedReceiver<Report>,
+struct FenceFixture {
+    fences: FenceManager,
+    reports: UnboundedReceiver<TaskReport>,
     heard: Locked<bool>,
     state_dir: tempfile::TempDir,
 }
 
-impl Node {
-    fn new(lines: &str, every: Duration) -> Node {
+impl FenceFixture {
+    fn new(lines: &str, every: Duration) -> FenceFixture {
         let ((asker, mut requests), (reporter, reports), heard) = (channel(4), unbounded_channel(), Locked::new(false));
-        let pace = Pace { every, again: SHORT, overdue: LONG, beat: SHORT, rest: SHORT };
+        let pace = FenceTiming { every, again: SHORT, overdue: LONG, beat: SHORT, rest: SHORT };
         let state_dir = tempfile::tempdir().unwrap();
-        let (fences, hears) = (Fences::paced(&with(lines), state_dir.path(), &asker, &reporter, pace), heard.clone());
+        let (fences, hears) =
+            (FenceManager::paced(&with(lines), state_dir.path(), &asker, &reporter, pace), heard.clone());
         tokio::spawn(async move {
-            while let Some(Request { reply, .. }) = requests.recv().await {
+            while let Some(HeartRequest { reply, .. }) = requests.recv().await {
                 let mut status = crate::samples::status();
                 status.nodes.iter_mut().for_each(|node| node.last_beat_ms = hears.lock().then_some(0));
-                let _ = reply.send(Answer::Status(status.into()));
+                let _ = reply.send(ClusterResponse::Status(status.into()));
             }
         });
-        Node { fences, reports, heard, state_dir }
+        FenceFixture { fences, reports, heard, state_dir }
     }
 
-    async fn next<T>(&mut self, wanted: impl Fn(Report) -> Option<T>) -> T {
+    async fn next<T>(&mut self, wanted: impl Fn(TaskReport) -> Option<T>) -> T {
         loop {
             if let Some(found) = wanted(tokio::time::timeout(LONG, self.reports.recv()).await.unwrap().unwrap()) {
                 return found;
@@ -124,33 +125,33 @@ impl Node {
     }
 
     async fn ask(&mut self, shoot: bool) -> Result<(), String> {
-        self.fences.ask(beta(), shoot);
+        self.fences.request(beta(), shoot);
         self.next(|report| match report {
-            Report::News(Input::Reply(Reply::Fenced { off, .. })) => Some(off),
+            TaskReport::Input(Input::Reply(NetworkResponse::Fenced { off, .. })) => Some(off),
             _ => None,
         })
         .await
     }
 
     async fn found(&mut self) -> String {
-        self.next(|report| if let Report::Found(finding) = report { Some(finding.text) } else { None }).await
+        self.next(|report| if let TaskReport::Found(finding) = report { Some(finding.text) } else { None }).await
     }
 
     async fn is_tested(&self) {
-        until("a good test", || self.fences.tested().checks().iter().all(Check::is_healthy)).await;
+        until("a good test", || self.fences.tested().checks().iter().all(SafeguardCheck::is_healthy)).await;
     }
 }
 
 #[tokio::test]
-async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
+async fn fencing_is_verified_and_reported_before_power_on() {
     let (plug, line) = plug().await;
-    let mut node = Node::new(&line, LONG);
+    let mut node = FenceFixture::new(&line, LONG);
     node.is_tested().await;
     assert!(node.ask(false).await.unwrap_err().contains("reports that the node is on"));
     assert_eq!(plug.lock().switched(), [""; 0], "neither a test nor a question switches");
     assert_eq!(node.ask(true).await, Ok(()));
     assert!(plug.lock().off);
-    node.next(|report| matches!(report, Report::Note { text, .. } if text.contains("on again")).then_some(())).await;
+    node.next(|report| matches!(report, TaskReport::Log { text, .. } if text.contains("on again")).then_some(())).await;
     assert_eq!(plug.lock().switched(), ["/off", "/on"]);
     // A node that an operator powered off stays off.
     plug.lock().off = true;
@@ -159,7 +160,7 @@ async fn a_shot_is_verified_and_told_before_the_node_is_switched_on_again() {
 }
 
 #[tokio::test]
-async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
+async fn only_expected_text_in_a_2xx_response_confirms_fencing() {
     for (says, expected) in [
         (None, "does not report OFF"),
         (Some(""), "timed out after"),
@@ -189,14 +190,14 @@ async fn nothing_but_the_word_in_a_good_answer_is_a_yes() {
     }
     let (plug, line) = plug().await;
     plug.lock().says = Some("200 OK\r\n\r\nplease log in");
-    assert!(switch(&format!("{line} expect-on=ON")).look().await.unwrap_err().to_string().contains("neither"));
+    assert!(switch(&format!("{line} expect-on=ON")).power_state().await.unwrap_err().to_string().contains("neither"));
 }
 
 #[tokio::test]
 async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
     let ((dark, first), (good, second)) = (plug().await, plug().await);
     dark.lock().says = Some("503 Dark\r\n\r\n");
-    let mut node = Node::new(&format!("{first}\n{second}"), LONG);
+    let mut node = FenceFixture::new(&format!("{first}\n{second}"), LONG);
     *node.heard.lock() = true;
     assert!(node.ask(true).await.unwrap_err().contains("sending heartbeats again"));
     assert_eq!(good.lock().switched(), [""; 0]);
@@ -209,7 +210,7 @@ async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
 async fn a_node_that_went_off_too_late_is_switched_on_once_that_is_seen() {
     let (plug, line) = plug().await;
     plug.lock().says = Some("504 Slow\r\n\r\n");
-    let mut node = Node::new(&line, LONG);
+    let mut node = FenceFixture::new(&line, LONG);
     assert!(node.ask(true).await.is_err());
     *plug.lock() = Plug { off: true, ..Plug::default() };
     assert_eq!(node.ask(false).await, Ok(()));
@@ -217,25 +218,25 @@ async fn a_node_that_went_off_too_late_is_switched_on_once_that_is_seen() {
 }
 
 #[tokio::test]
-async fn a_device_that_breaks_is_a_finding_until_it_is_mended() {
+async fn broken_device_is_a_finding_until_it_recovers() {
     let (plug, line) = plug().await;
-    let mut node = Node::new(&line, 10 * SHORT);
+    let mut node = FenceFixture::new(&line, 10 * SHORT);
     node.is_tested().await;
     plug.lock().says = Some("401 Who\r\n\r\n");
     let text = node.found().await;
     assert!(text.starts_with("the fence device of beta (http://127.0.0.1:") && text.contains("401"), "{text}");
-    let told = node.fences.tested().told().remove(0);
+    let told = node.fences.tested().statuses().remove(0);
     assert!(told.fails.is_some() && told.tested_ms.is_some() && !format!("{told:?}{text}").contains("hunter2"));
     plug.lock().says = None;
-    node.next(|report| (report == Report::Mended(FindingKind::Fence.of("beta"))).then_some(())).await;
-    assert_eq!(node.fences.tested().told()[0].fails, None);
+    node.next(|report| (report == TaskReport::Resolved(FindingKind::Fence.of("beta"))).then_some(())).await;
+    assert_eq!(node.fences.tested().statuses()[0].fails, None);
 }
 
 #[tokio::test]
 async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
     let (plug, line) = plug().await;
     plug.lock().off = true;
-    let mut node = Node::new(&line, LONG);
+    let mut node = FenceFixture::new(&line, LONG);
     *node.heard.lock() = true;
     assert!(node.found().await.contains("Check the plug"));
     *node.heard.lock() = false;
@@ -249,7 +250,7 @@ async fn a_plug_that_is_off_while_the_node_beats_is_not_believed() {
 async fn a_question_does_not_wait_for_a_test_that_hangs() {
     let (plug, line) = plug().await;
     plug.lock().says = Some("");
-    let mut node = Node::new(&format!("{line} deadline=600"), LONG);
+    let mut node = FenceFixture::new(&format!("{line} deadline=600"), LONG);
     until("the test", || !plug.lock().calls.is_empty()).await;
     plug.lock().says = None;
     assert_eq!(node.ask(true).await, Ok(()));
@@ -258,8 +259,11 @@ async fn a_question_does_not_wait_for_a_test_that_hangs() {
 #[tokio::test]
 async fn a_node_without_a_device_is_answered_with_no() {
     let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
-    Fences::start(&configuration(vec![]), Path::new("/nonexistent"), &asker, &reporter).ask(beta(), true);
-    assert!(matches!(reports.try_recv(), Ok(Report::News(Input::Reply(Reply::Fenced { off: Err(_), .. })))));
+    FenceManager::start(&configuration(vec![]), Path::new("/nonexistent"), &asker, &reporter).request(beta(), true);
+    assert!(matches!(
+        reports.try_recv(),
+        Ok(TaskReport::Input(Input::Reply(NetworkResponse::Fenced { off: Err(_), .. })))
+    ));
 }
 
 #[tokio::test]
@@ -288,7 +292,7 @@ async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use
                 "401 Who\r\nWWW-Authenticate: Digest qop=\"auth\", realm=\"x\", nonce=\"1\", algorithm=SHA-256\r\n\r\n"
             }
         });
-        assert!(switch(&format!("{line} user=me password=pw")).look().await.is_err());
+        assert!(switch(&format!("{line} user=me password=pw")).power_state().await.is_err());
         assert!(plug.lock().calls.last().unwrap().contains(expected), "{:?}", plug.lock().calls);
     }
 }

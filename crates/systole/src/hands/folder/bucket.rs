@@ -6,10 +6,10 @@ mod signature;
 pub use keys::credentials;
 
 use super::resolver::Resolver;
-use super::{KEPT, Listing, StoreError, Verb, is_digits};
-use crate::hands::curl::{Curl, Response, option};
+use super::{KEPT, RowListing, StoreError, StoreOperation, is_digits};
+use crate::hands::curl::{Curl, HttpResponse, option};
 use crate::text::clean;
-use signature::{Signer, Target};
+use signature::{SignedTarget, Signer};
 use std::path::{Path, PathBuf};
 use systole_sys::wait::wall_ms;
 use tokio::task::JoinHandle;
@@ -24,7 +24,7 @@ const REQUEST_TIMEOUT: &str = "4";
 
 /// An S3 client for one bucket and prefix.
 #[derive(Debug)]
-pub struct Bucket {
+pub struct BucketStore {
     curl: Curl,
     server: String,
     resolver: Resolver,
@@ -39,16 +39,16 @@ pub struct Bucket {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Request<'a> {
+enum BucketRequest<'a> {
     Create { name: &'a str, inside: &'a str },
     Read(&'a str),
     Remove(&'a str),
     List,
 }
 
-impl Bucket {
-    pub(super) fn new(server: &str, bucket: &str, prefix: &str, region: Option<&str>, directory: &Path) -> Bucket {
-        Bucket {
+impl BucketStore {
+    pub(super) fn new(server: &str, bucket: &str, prefix: &str, region: Option<&str>, directory: &Path) -> BucketStore {
+        BucketStore {
             curl: Curl::new(std::env::vars_os()),
             server: server.to_owned(),
             resolver: Resolver::new(server),
@@ -61,14 +61,18 @@ impl Bucket {
         }
     }
 
-    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
         self.resolver.refresh();
         let row = verb.prefix();
         let (mut names, created, read_back) = match verb {
-            Verb::Look { name, word, .. } => (self.look(name, word).await?, false, None),
-            Verb::Create { name, word, text, .. } => {
+            StoreOperation::Look { name, word, .. } => (self.list_names(name, word).await?, false, None),
+            StoreOperation::Create { name, word, text, .. } => {
                 let (name, inside) = (format!("{row}{name}"), format!("{word} {text}\n"));
-                let requests = [Request::Create { name: &name, inside: &inside }, Request::List, Request::Read(&name)];
+                let requests = [
+                    BucketRequest::Create { name: &name, inside: &inside },
+                    BucketRequest::List,
+                    BucketRequest::Read(&name),
+                ];
                 let [claimed, list, read] = self.send(requests).await?;
                 let created = is_created(claimed)?;
                 (self.names(&body(list)?)?, created, body(read).ok().map(|inside| (name, inside)))
@@ -80,20 +84,20 @@ impl Bucket {
         let inside = match read_back {
             Some((name, inside)) if name == newest => inside,
             _ if newest.is_empty() => String::new(),
-            _ => self.send([Request::Read(&newest)]).await.and_then(|[read]| body(read))?,
+            _ => self.send([BucketRequest::Read(&newest)]).await.and_then(|[read]| body(read))?,
         };
         names.truncate(names.len().saturating_sub(KEPT).min(KEPT));
         self.remove_in_background(&names)?;
         let newest = newest.strip_prefix(&row).unwrap_or_default().to_owned();
-        Ok(Listing { mark, newest, inside, created })
+        Ok(RowListing { mark, newest, inside, created })
     }
 
     /// Lists all names, after creating the store's mark if there is none.
-    async fn look(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
+    async fn list_names(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
         if !self.is_conditional {
             let name = &format!("try.{trial}");
-            let claim = Request::Create { name, inside: "" };
-            let [first, second, removed] = self.send([claim, claim, Request::Remove(name)]).await?;
+            let claim = BucketRequest::Create { name, inside: "" };
+            let [first, second, removed] = self.send([claim, claim, BucketRequest::Remove(name)]).await?;
             is_created(first)?;
             if is_created(second)? {
                 return Err(StoreError::NotAtomic);
@@ -101,14 +105,15 @@ impl Bucket {
             body(removed)?;
             self.is_conditional = true;
         }
-        let [list] = self.send([Request::List]).await?;
+        let [list] = self.send([BucketRequest::List]).await?;
         let names = self.names(&body(list)?)?;
         if names.iter().any(|name| name.starts_with("mark.")) {
             return Ok(names);
         }
         // List again: the peer may have created a mark concurrently, and the first one in the listing wins.
-        let [marked, list] =
-            self.send([Request::Create { name: &format!("mark.{word}"), inside: "" }, Request::List]).await?;
+        let [marked, list] = self
+            .send([BucketRequest::Create { name: &format!("mark.{word}"), inside: "" }, BucketRequest::List])
+            .await?;
         is_created(marked)?;
         self.names(&body(list)?)
     }
@@ -127,7 +132,7 @@ impl Bucket {
     }
 
     /// Sends the requests in order, with one curl process.
-    async fn send<const N: usize>(&self, requests: [Request<'_>; N]) -> Result<[Response; N], StoreError> {
+    async fn send<const N: usize>(&self, requests: [BucketRequest<'_>; N]) -> Result<[HttpResponse; N], StoreError> {
         let signer = self.signer()?;
         let options = requests.map(|request| self.options(request, &signer));
         Ok(self.curl.requests(&options, ANSWERS_MAX).await.map_err(|error| error.to_string())?)
@@ -137,7 +142,8 @@ impl Bucket {
     fn remove_in_background(&mut self, names: &[String]) -> Result<(), StoreError> {
         if !names.is_empty() && self.cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
             let (signer, curl) = (self.signer()?, self.curl.clone());
-            let options: Vec<String> = names.iter().map(|name| self.options(Request::Remove(name), &signer)).collect();
+            let options: Vec<String> =
+                names.iter().map(|name| self.options(BucketRequest::Remove(name), &signer)).collect();
             self.cleanup = Some(tokio::spawn(async move { drop(curl.requests::<0>(&options, 0).await) }));
         }
         Ok(())
@@ -152,20 +158,20 @@ impl Bucket {
         Ok(Signer::new(&keys, &self.region, wall_ms() / 1000))
     }
 
-    fn options(&self, request: Request<'_>, signer: &Signer) -> String {
+    fn options(&self, request: BucketRequest<'_>, signer: &Signer) -> String {
         let object = |name| (format!("/{}/{}{name}", self.bucket, self.prefix), String::new());
         let (method, (path, query), body) = match request {
-            Request::Create { name, inside } => ("PUT", object(name), Some(inside)),
-            Request::Read(name) => ("GET", object(name), None),
-            Request::Remove(name) => ("DELETE", object(name), None),
-            Request::List => {
+            BucketRequest::Create { name, inside } => ("PUT", object(name), Some(inside)),
+            BucketRequest::Read(name) => ("GET", object(name), None),
+            BucketRequest::Remove(name) => ("DELETE", object(name), None),
+            BucketRequest::List => {
                 let query = format!("delimiter=%2F&list-type=2&prefix={}", self.prefix.replace('/', "%2F"));
                 ("GET", (format!("/{}", self.bucket), query), None)
             }
         };
         let host = self.server.split_once("://").map_or(&*self.server, |(_, host)| host);
         let mut headers =
-            signer.headers(&Target { method, host, path: &path, query: &query }, body.unwrap_or_default());
+            signer.headers(&SignedTarget { method, host, path: &path, query: &query }, body.unwrap_or_default());
         let url = format!("{}{path}{}{query}", self.server, if query.is_empty() { "" } else { "?" });
         let mut options = option("url", &url) + &option("request", method) + &option("max-time", REQUEST_TIMEOUT);
         if let Some(body) = body {
@@ -178,11 +184,11 @@ impl Bucket {
 }
 
 /// False if the name is taken, or is being taken at this moment.
-fn is_created(response: Response) -> Result<bool, StoreError> {
+fn is_created(response: HttpResponse) -> Result<bool, StoreError> {
     if matches!(response.status, 409 | 412) { Ok(false) } else { body(response).map(|_| true) }
 }
 
-fn body(response: Response) -> Result<String, StoreError> {
+fn body(response: HttpResponse) -> Result<String, StoreError> {
     let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
     match response.status {
         200..300 => Ok(response.body),

@@ -1,10 +1,10 @@
 //! Verifies that a witness store is shared and atomic, by a challenge between the daemons and by the race in `systole
 //! witness test`.
 
-use super::namespace::Row;
-use super::{Folder, StoreError, digits, draw, draw_word};
+use super::namespace::StoreRow;
+use super::{StoreError, WitnessClient, digits, draw, random_token};
 use std::time::{Duration, Instant};
-use systole_core::vote::{Challenge, Seat};
+use systole_core::vote::{NodeIndex, StoreChallenge};
 use systole_core::{ChallengeResult, ChallengeStep, StoreFault};
 
 /// A store that checks first and writes later lets both writers win in most races, but not in all.
@@ -12,7 +12,7 @@ const RACES: u64 = 20;
 /// A slow store gets fewer races, so that the command ends soon.
 const RACES_WITHIN: Duration = Duration::from_secs(10);
 
-impl Folder {
+impl WitnessClient {
     pub(super) async fn challenge(&mut self, step: ChallengeStep) -> ChallengeResult {
         let result = match step {
             ChallengeStep::Post => self.post().await.map(ChallengeResult::Posted),
@@ -28,29 +28,32 @@ impl Folder {
         })
     }
 
-    async fn post(&mut self) -> Result<Challenge, StoreError> {
-        let (row, value) = (self.namespace().await?.row(Row::Challenges(self.seat())), draw()?);
+    async fn post(&mut self) -> Result<StoreChallenge, StoreError> {
+        let (row, value) = (self.namespace().await?.row(StoreRow::Challenges(self.seat())), draw()?);
         // After an error it is not known whether the last number was created.
         let number = match self.next_challenge.take() {
             Some(number) => number,
-            None => self.look(row.clone()).await?.number() + 1,
+            None => self.read_row(row.clone()).await?.number() + 1,
         };
         let word = digits(value.into());
         let listing = self.create(row, number, &word, self.me.to_string()).await?;
         match listing.words().first() {
             Some(found) if *found == word => {
                 self.next_challenge = Some(number + 1);
-                Ok(Challenge { number, value })
+                Ok(StoreChallenge { number, value })
             }
             Some(_) if listing.number() >= number => Err(StoreError::Fault(StoreFault::ForeignWriter)),
             _ => Err(StoreError::Fault(StoreFault::LostWrite)),
         }
     }
 
-    async fn verify(&mut self, Challenge { number, value }: Challenge) -> Result<ChallengeResult, StoreError> {
-        let peer = Seat(u8::from(self.seat() == Seat(0)));
-        let row = self.namespace().await?.row(Row::Challenges(peer));
-        let listing = self.create(row, number, &draw_word()?, self.me.to_string()).await?;
+    async fn verify(
+        &mut self,
+        StoreChallenge { number, value }: StoreChallenge,
+    ) -> Result<ChallengeResult, StoreError> {
+        let peer = NodeIndex(u8::from(self.seat() == NodeIndex(0)));
+        let row = self.namespace().await?.row(StoreRow::Challenges(peer));
+        let listing = self.create(row, number, &random_token()?, self.me.to_string()).await?;
         if listing.number() > number {
             return Ok(ChallengeResult::Superseded);
         }
@@ -66,13 +69,13 @@ impl Folder {
     ///
     /// # Errors
     /// Both have won a race, or neither.
-    pub async fn race(&mut self, competitor: &mut Folder) -> Result<Duration, StoreError> {
-        let row = self.namespace().await?.row(Row::Races(self.seat()));
+    pub async fn race(&mut self, competitor: &mut WitnessClient) -> Result<Duration, StoreError> {
+        let row = self.namespace().await?.row(StoreRow::Races(self.seat()));
         // This also logs the second client in before the first race.
-        let first = competitor.look(row.clone()).await?.number() + 1;
+        let first = competitor.read_row(row.clone()).await?.number() + 1;
         let end = Instant::now() + RACES_WITHIN;
         for number in (first..first + RACES).take_while(|_| Instant::now() < end) {
-            let (word, other_word, name) = (draw_word()?, draw_word()?, self.me.to_string());
+            let (word, other_word, name) = (random_token()?, random_token()?, self.me.to_string());
             let (one, other) = tokio::join!(
                 self.create(row.clone(), number, &word, name.clone()),
                 competitor.create(row.clone(), number, &other_word, name)
@@ -83,7 +86,7 @@ impl Folder {
                 _ => {}
             }
         }
-        let (word, begun) = (draw_word()?, Instant::now());
+        let (word, begun) = (random_token()?, Instant::now());
         let listing = self.create(row, first + RACES, &word, self.me.to_string()).await?;
         let is_read_back = listing.words().first() == Some(&&*word);
         is_read_back.then(|| begun.elapsed()).ok_or(StoreError::Fault(StoreFault::LostWrite))

@@ -2,8 +2,8 @@
 //! It uses neither watches nor etcd leases.
 
 use super::resolver::Resolver;
-use super::{KEPT, Listing, StoreError, Verb, digits};
-use crate::hands::curl::{Curl, CurlError, Response, option};
+use super::{KEPT, RowListing, StoreError, StoreOperation, digits};
+use crate::hands::curl::{Curl, CurlError, HttpResponse, option};
 use crate::text::clean;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -28,8 +28,8 @@ const UNAUTHENTICATED: u64 = 16;
 
 /// A client for one etcd cluster and key prefix.
 #[derive(Debug)]
-pub struct Etcd {
-    place: systole_config::Etcd,
+pub struct EtcdStore {
+    place: systole_config::EtcdConfig,
     password: PathBuf,
     resolvers: Vec<Resolver>,
     /// The member that is tried first: the last one that answered.
@@ -43,17 +43,17 @@ pub struct Etcd {
 }
 
 /// An error response from etcd.
-struct Refusal {
+struct EtcdRefusal {
     code: u64,
     message: String,
 }
 
-impl Etcd {
+impl EtcdStore {
     /// Creates a client. `directory` contains the credentials file.
-    pub fn new(place: &systole_config::Etcd, directory: &Path) -> Etcd {
+    pub fn new(place: &systole_config::EtcdConfig, directory: &Path) -> EtcdStore {
         let resolvers =
             place.members.iter().map(|member| Resolver::new(&format!("{}://{member}", place.scheme))).collect();
-        Etcd {
+        EtcdStore {
             place: place.clone(),
             resolvers,
             password: directory.join(PASSWORD),
@@ -64,7 +64,7 @@ impl Etcd {
         }
     }
 
-    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
         self.resolvers.iter().for_each(Resolver::refresh);
         let row = verb.prefix();
         let newest = json!({"request_range": {
@@ -73,12 +73,12 @@ impl Etcd {
         }});
         let reads = [json!({"request_range": {"key": self.key("mark")}}), newest];
         let answer = match verb {
-            Verb::Look { name, word, .. } => {
+            StoreOperation::Look { name, word, .. } => {
                 self.try_twice(name).await?;
                 // A full etcd refuses any transaction that contains a write, even one that is not executed.
                 self.create("mark", word, None, &reads).await?
             }
-            Verb::Create { name, word, text, .. } => {
+            StoreOperation::Create { name, word, text, .. } => {
                 let oldest_kept = name.parse::<u64>().ok().and_then(|number| (number + 1).checked_sub(KEPT as u64));
                 let cleanup = oldest_kept.map(|kept| {
                     let (key, end) = (self.key(&format!("{row}0")), self.key(&format!("{row}{}", digits(kept))));
@@ -92,8 +92,8 @@ impl Etcd {
         };
         let (name, inside) = (field(newest, "key"), field(newest, "value"));
         // An attempt that timed out may have created the key, which makes the retry fail.
-        let is_ours = matches!(verb, Verb::Create { word, .. } if inside.starts_with(word));
-        Ok(Listing {
+        let is_ours = matches!(verb, StoreOperation::Create { word, .. } if inside.starts_with(word));
+        Ok(RowListing {
             mark: field(mark, "value"),
             newest: name.rsplit(['/', '.']).next().unwrap_or_default().to_owned(),
             inside,
@@ -107,7 +107,7 @@ impl Etcd {
         for member in &self.place.members {
             let options =
                 option("url", &format!("{}://{member}/health", self.place.scheme)) + "max-time = 2\n" + &common;
-            let is_good = |response: Result<Response, CurlError>| response.is_ok_and(|it| it.status == 200);
+            let is_good = |response: Result<HttpResponse, CurlError>| response.is_ok_and(|it| it.status == 200);
             down.push(
                 !is_good(curl.request(&options, ANSWER_MAX).await)
                     && !is_good(curl.request(&options, ANSWER_MAX).await),
@@ -162,7 +162,7 @@ impl Etcd {
         self.call("kv/txn", transaction, Duration::ZERO).await?.map_err(|refusal| self.explain(&refusal))
     }
 
-    fn explain(&self, Refusal { code, message }: &Refusal) -> StoreError {
+    fn explain(&self, EtcdRefusal { code, message }: &EtcdRefusal) -> StoreError {
         let refuses = format!("etcd refused the request ({})", clean(message, 150));
         match *code {
             PERMISSION_DENIED => StoreError::Credentials(format!(
@@ -176,7 +176,7 @@ impl Etcd {
         }
     }
 
-    async fn log_in(&mut self, refusal: &Refusal) -> Result<(), StoreError> {
+    async fn log_in(&mut self, refusal: &EtcdRefusal) -> Result<(), StoreError> {
         self.token = None;
         let file = self.password.display().to_string();
         let unusable =
@@ -188,8 +188,8 @@ impl Etcd {
         match self.call("auth/authenticate", &json!({"name": name, "password": password}), LOGIN).await? {
             Ok(answer) => self.token = answer["token"].as_str().map(str::to_owned),
             // Authentication has been switched off.
-            Err(Refusal { code: FAILED_PRECONDITION, .. }) => {}
-            Err(Refusal { message, .. }) => {
+            Err(EtcdRefusal { code: FAILED_PRECONDITION, .. }) => {}
+            Err(EtcdRefusal { message, .. }) => {
                 return Err(StoreError::Credentials(format!("etcd refused the login ({message})")));
             }
         }
@@ -197,7 +197,12 @@ impl Etcd {
     }
 
     /// Tries the members in turn. A request that is repeated may have been carried out already, which reading it back shows.
-    async fn call(&mut self, path: &str, body: &Value, longer: Duration) -> Result<Result<Value, Refusal>, StoreError> {
+    async fn call(
+        &mut self,
+        path: &str,
+        body: &Value,
+        longer: Duration,
+    ) -> Result<Result<Value, EtcdRefusal>, StoreError> {
         let (curl, common) = self.client()?;
         // Only a success keeps the token. An etcd that was restored from a snapshot does not refuse a later token: it never answers.
         let token = self.token.take();
@@ -228,7 +233,7 @@ impl Etcd {
                         }
                         // The gateway gives no code for this.
                         (400, None) if message.starts_with("CommonName") => return Err(COMMON_NAME.to_owned().into()),
-                        (400..500, Some(code)) => return Ok(Err(Refusal { code, message })),
+                        (400..500, Some(code)) => return Ok(Err(EtcdRefusal { code, message })),
                         (status, _) => format!("{member} returned HTTP {status} ({message})"),
                     }
                 }

@@ -4,9 +4,9 @@
 //! when a node is replaced. The store itself records that, so both nodes find the same one without asking each other. The first
 //! namespace has the names that earlier versions use.
 
-use super::{Folder, Listing, StoreError, digits, draw_word};
+use super::{RowListing, StoreError, WitnessClient, digits, random_token};
 use std::time::Duration;
-use systole_core::vote::Seat;
+use systole_core::vote::NodeIndex;
 use systole_core::{GroupId, NodeName, StoreFault};
 
 /// The listing of an object store has a thousand names, which is enough for the rows of 16 clusters.
@@ -19,7 +19,7 @@ const RESERVED: u64 = 9_000_000_000;
 const WRITTEN_WITHIN: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone)]
-pub(super) struct Namespace {
+pub(super) struct StoreNamespace {
     number: u64,
     /// The mark of the store in which it was found.
     mark: String,
@@ -27,51 +27,51 @@ pub(super) struct Namespace {
 
 /// A sequence of numbered names in a namespace.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Row {
+pub(super) enum StoreRow {
     /// The newest entry lists the nodes that own the namespace.
     Owners,
     Lease,
     Grants(GroupId),
-    Challenges(Seat),
+    Challenges(NodeIndex),
     /// For `systole witness test` on that node.
-    Races(Seat),
+    Races(NodeIndex),
 }
 
-impl Namespace {
-    pub(super) fn row(&self, row: Row) -> Option<String> {
+impl StoreNamespace {
+    pub(super) fn row(&self, row: StoreRow) -> Option<String> {
         let id = match row {
-            Row::Lease if self.number == 0 => return None,
-            Row::Grants(copy) => copy.0.into(),
-            Row::Owners => RESERVED,
-            Row::Lease => RESERVED + 1,
-            Row::Challenges(seat) => RESERVED + 10 + u64::from(seat.0),
-            Row::Races(seat) => RESERVED + 20 + u64::from(seat.0),
+            StoreRow::Lease if self.number == 0 => return None,
+            StoreRow::Grants(copy) => copy.0.into(),
+            StoreRow::Owners => RESERVED,
+            StoreRow::Lease => RESERVED + 1,
+            StoreRow::Challenges(seat) => RESERVED + 10 + u64::from(seat.0),
+            StoreRow::Races(seat) => RESERVED + 20 + u64::from(seat.0),
         };
         Some(digits(self.number * ROWS + id))
     }
 
     /// The mark that the nodes compare. It differs between namespaces, so nodes that use different ones do not trust the store.
-    pub(super) fn mark_of(&self, Listing { mark, .. }: &Listing) -> u32 {
+    pub(super) fn mark_of(&self, RowListing { mark, .. }: &RowListing) -> u32 {
         if self.number == 0 { GroupId::of_key(mark).0 } else { GroupId::of_key(&format!("{mark} {}", self.number)).0 }
     }
 
     /// Is that listing of the same store, which has not been emptied?
-    pub(super) fn is_in(&self, listing: &Listing) -> bool {
+    pub(super) fn is_in(&self, listing: &RowListing) -> bool {
         self.mark == listing.mark
     }
 }
 
-impl Folder {
+impl WitnessClient {
     /// The namespace of this cluster, which is taken if it has none yet.
-    pub(super) async fn namespace(&mut self) -> Result<Namespace, StoreError> {
+    pub(super) async fn namespace(&mut self) -> Result<StoreNamespace, StoreError> {
         if let Some(known) = &self.namespace {
             return Ok(known.clone());
         }
         for number in 0..NAMESPACES {
-            let row = Namespace { number, mark: String::new() }.row(Row::Owners);
+            let row = StoreNamespace { number, mark: String::new() }.row(StoreRow::Owners);
             if let Some(mark) = self.claim(row).await? {
-                let namespace = Namespace { number, mark };
-                let challenges = self.look(namespace.row(Row::Challenges(self.seat()))).await?;
+                let namespace = StoreNamespace { number, mark };
+                let challenges = self.read_row(namespace.row(StoreRow::Challenges(self.seat()))).await?;
                 (self.namespace, self.next_challenge) = (Some(namespace.clone()), Some(challenges.number() + 1));
                 return Ok(namespace);
             }
@@ -84,18 +84,18 @@ impl Folder {
     async fn claim(&mut self, row: Option<String>) -> Result<Option<String>, StoreError> {
         let mut names: Vec<String> = self.nodes.iter().map(NodeName::to_string).collect();
         names.sort_unstable();
-        let mut listing = self.look(row.clone()).await?;
+        let mut listing = self.read_row(row.clone()).await?;
         if listing.number() > 0 && owners(&listing).is_empty() {
             tokio::time::sleep(WRITTEN_WITHIN).await;
-            listing = self.look(row.clone()).await?;
+            listing = self.read_row(row.clone()).await?;
         }
-        let lists_us = |listing: &Listing| owners(listing).iter().any(|owner| names.contains(owner));
+        let lists_us = |listing: &RowListing| owners(listing).iter().any(|owner| names.contains(owner));
         if owners(&listing).is_empty() || lists_us(&listing) && owners(&listing) != names {
-            listing = self.create(row.clone(), listing.number() + 1, &draw_word()?, names.join(" ")).await?;
+            listing = self.create(row.clone(), listing.number() + 1, &random_token()?, names.join(" ")).await?;
         }
         if owners(&listing).is_empty() {
             tokio::time::sleep(WRITTEN_WITHIN).await;
-            listing = self.look(row).await?;
+            listing = self.read_row(row).await?;
         }
         if owners(&listing).is_empty() {
             return Err(StoreError::Fault(StoreFault::LostWrite));
@@ -103,13 +103,13 @@ impl Folder {
         Ok(lists_us(&listing).then_some(listing.mark))
     }
 
-    pub(super) fn seat(&self) -> Seat {
-        Seat::of(&self.me, &self.nodes)
+    pub(super) fn seat(&self) -> NodeIndex {
+        NodeIndex::of(&self.me, &self.nodes)
     }
 }
 
 /// Returns the node names that follow the random token.
-fn owners(listing: &Listing) -> Vec<String> {
+fn owners(listing: &RowListing) -> Vec<String> {
     if listing.number() == 0 {
         return Vec::new();
     }

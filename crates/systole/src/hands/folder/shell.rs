@@ -1,7 +1,7 @@
 //! A witness directory accessed through a shell, locally or over SSH. A hung mount then blocks only that shell. The
 //! shell is kept between requests, because a login is too slow for a lease renewal.
 
-use super::{ALONE, KEPT, Listing, StoreError, Verb, digits, is_digits};
+use super::{ALONE, KEPT, RowListing, StoreError, StoreOperation, digits, is_digits};
 use crate::hands::agent::environment::PATH;
 use crate::protocol::lines;
 use crate::text::clean;
@@ -95,7 +95,7 @@ impl Ssh {
     }
 
     /// Returns the arguments of `ssh` that precede the command.
-    pub fn words(&self, options: &[&str]) -> Vec<String> {
+    pub fn arguments(&self, options: &[&str]) -> Vec<String> {
         let hosts = format!("UserKnownHostsFile=\"{}\"", self.hosts.display());
         let options = options.iter().copied().chain([hosts.as_str(), "ConnectTimeout=5"]);
         let port = self.port.map(|port| format!("-p{port}"));
@@ -105,32 +105,39 @@ impl Ssh {
 
 /// A witness directory and the shell that accesses it.
 #[derive(Debug)]
-pub struct Shell {
+pub struct ShellStore {
     ssh: Option<Ssh>,
     path: String,
     /// The shell, while it waits for a request.
-    idle: Option<Process>,
+    idle: Option<ShellProcess>,
     /// The shell, while a response is outstanding.
-    busy: Option<Process>,
+    busy: Option<ShellProcess>,
     next_start: Instant,
     /// When the script that runs was started, if it is one of an earlier version.
     old_since: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Process {
+struct ShellProcess {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
-impl Shell {
+impl ShellStore {
     /// Uses a local directory. It is never created, because a missing mount would put it on the local disk.
-    pub(super) fn here(path: &str) -> Shell {
-        Shell { ssh: None, path: path.to_owned(), idle: None, busy: None, next_start: Instant::now(), old_since: None }
+    pub(super) fn local(path: &str) -> ShellStore {
+        ShellStore {
+            ssh: None,
+            path: path.to_owned(),
+            idle: None,
+            busy: None,
+            next_start: Instant::now(),
+            old_since: None,
+        }
     }
 
-    pub(super) fn over(ssh: Ssh, path: &str) -> Shell {
-        Shell { ssh: Some(ssh), ..Shell::here(path) }
+    pub(super) fn over(ssh: Ssh, path: &str) -> ShellStore {
+        ShellStore { ssh: Some(ssh), ..ShellStore::local(path) }
     }
 
     pub(super) fn has_old_script(&self) -> bool {
@@ -139,24 +146,24 @@ impl Shell {
 
     /// Executes an operation. If the future is dropped, the next request kills the shell and waits for all its
     /// processes to exit.
-    pub(super) async fn ask(&mut self, verb: &Verb) -> Result<Listing, StoreError> {
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
         match verb {
-            Verb::Look { row, name, word } => {
+            StoreOperation::Look { row, name, word } => {
                 self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
                 let top = self.put(&format!("look {name} {word}\n")).await?;
                 // The script lists a row only after a creation, so create entry 0, which counts as empty.
                 let Some(row) = row else { return Ok(top) };
                 self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
             }
-            Verb::Create { row, name, word, text } => {
+            StoreOperation::Create { row, name, word, text } => {
                 let verb = row.as_ref().map_or_else(|| "create".to_owned(), |row| format!("right.{row}"));
                 let listing = self.put(&format!("{verb} {name} {word} {text}\n")).await?;
-                Ok(Listing { created: listing.words().first() == Some(&word.as_str()), ..listing })
+                Ok(RowListing { created: listing.words().first() == Some(&word.as_str()), ..listing })
             }
         }
     }
 
-    async fn put(&mut self, question: &str) -> Result<Listing, StoreError> {
+    async fn put(&mut self, question: &str) -> Result<RowListing, StoreError> {
         if let Some(hung) = &mut self.busy {
             hung.kill();
             let _ = tokio::io::copy(&mut hung.output, &mut tokio::io::sink()).await;
@@ -168,7 +175,7 @@ impl Shell {
             Some(idle) => self.busy.insert(idle),
             None => self.log_in().await?,
         };
-        let answer = process.ask(question).await?;
+        let answer = process.request(question).await?;
         self.idle = self.busy.take();
         answer
     }
@@ -177,7 +184,7 @@ impl Shell {
         self.log_in().await.map(drop)
     }
 
-    async fn log_in(&mut self) -> Result<&mut Process, StoreError> {
+    async fn log_in(&mut self) -> Result<&mut ShellProcess, StoreError> {
         sleep_until(self.next_start).await;
         self.next_start = Instant::now() + PAUSE;
         let started = self.start()?;
@@ -186,10 +193,12 @@ impl Shell {
             match (process.line().await, &self.ssh) {
                 (Ok(line), _) if line == READY => break,
                 (Ok(line), _) => before = line,
-                (Err(Ended::Silently), Some(_)) if !before.is_empty() => {
+                (Err(ShellExit::Silently), Some(_)) if !before.is_empty() => {
                     return Err(format!("{before} ({NEEDS_SHELL})").into());
                 }
-                (Err(Ended::Silently), Some(_)) => return Err(format!("{} ({NEEDS_SHELL})", Ended::Silently).into()),
+                (Err(ShellExit::Silently), Some(_)) => {
+                    return Err(format!("{} ({NEEDS_SHELL})", ShellExit::Silently).into());
+                }
                 (Err(ended), Some(ssh)) => return Err(ssh.explain(&ended.to_string())),
                 (Err(ended), None) => return Err(ended.into()),
             }
@@ -205,7 +214,7 @@ impl Shell {
         }
     }
 
-    fn start(&self) -> Result<Process, StoreError> {
+    fn start(&self) -> Result<ShellProcess, StoreError> {
         let mut command = Command::new(if self.ssh.is_some() { "ssh" } else { "sh" });
         match &self.ssh {
             None => command.args(["-c", &script(&self.path, false)]),
@@ -217,7 +226,7 @@ impl Shell {
                 command
                     .args(["-F", "/dev/null", "-i"])
                     .arg(&ssh.key)
-                    .args(ssh.words(&options))
+                    .args(ssh.arguments(&options))
                     .arg(Ssh::command(&self.path))
             }
         };
@@ -230,13 +239,13 @@ impl Shell {
         let output = BufReader::new(
             child.stdout.take().ok_or_else(|| "cannot read the output of the witness shell".to_owned())?,
         );
-        Ok(Process { child, output })
+        Ok(ShellProcess { child, output })
     }
 }
 
 /// The shell or ssh has exited.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum ShellExit {
     #[error("the connection was closed")]
     Silently,
     /// Contains the last line of standard error.
@@ -244,15 +253,15 @@ enum Ended {
     Saying(String),
 }
 
-impl From<Ended> for StoreError {
-    fn from(ended: Ended) -> StoreError {
+impl From<ShellExit> for StoreError {
+    fn from(ended: ShellExit) -> StoreError {
         ended.to_string().into()
     }
 }
 
-impl Process {
+impl ShellProcess {
     /// Sends one request. The outer error is from the process, the inner one from the store.
-    async fn ask(&mut self, question: &str) -> Result<Result<Listing, StoreError>, Ended> {
+    async fn request(&mut self, question: &str) -> Result<Result<RowListing, StoreError>, ShellExit> {
         if let Some(input) = &mut self.child.stdin {
             // If the process has exited, its error output explains why.
             let _ = input.write_all(question.as_bytes()).await;
@@ -266,16 +275,16 @@ impl Process {
         }
     }
 
-    async fn line(&mut self) -> Result<String, Ended> {
+    async fn line(&mut self) -> Result<String, ShellExit> {
         let line = lines::next(&mut self.output, &mut Vec::new(), LINE_MAX).await;
-        if let Some(line) = line.map_err(|error| Ended::Saying(error.to_string()))? {
+        if let Some(line) = line.map_err(|error| ShellExit::Saying(error.to_string()))? {
             return Ok(String::from_utf8_lossy(&line).trim_end().to_owned());
         }
         let mut said = String::new();
         if let Some(errors) = self.child.stderr.take() {
             let _ = errors.take(LINE_MAX as u64).read_to_string(&mut said).await;
         }
-        Err(said.lines().next_back().map_or(Ended::Silently, |line| Ended::Saying(line.to_owned())))
+        Err(said.lines().next_back().map_or(ShellExit::Silently, |line| ShellExit::Saying(line.to_owned())))
     }
 
     /// Kills the whole process group, because it is a child of the shell that hangs.
@@ -285,14 +294,14 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ShellProcess {
     fn drop(&mut self) {
         self.kill();
     }
 }
 
 /// Reads the first line of an answer.
-fn listing(line: &str) -> Result<Listing, StoreError> {
+fn listing(line: &str) -> Result<RowListing, StoreError> {
     let found = match line.strip_prefix("= ") {
         Some(found) => found,
         None if line == "twice" => return Err(StoreError::NotAtomic),
@@ -305,5 +314,5 @@ fn listing(line: &str) -> Result<Listing, StoreError> {
     // The shell prints a pattern literally if it matches nothing.
     let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
     let (mark, newest) = (name("mark.").unwrap_or_default(), name("").unwrap_or_default());
-    Ok(Listing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
+    Ok(RowListing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
 }

@@ -4,55 +4,55 @@
 use super::bucket::{KEYS, credentials, region_of};
 use super::*;
 use crate::hands::testing::{hanging_disk, in_private_network, in_private_network_for, ip};
-use systole_config::Folder as Place;
+use systole_config::StoreLocation as Place;
 use systole_lab::Minio;
 
-fn both(place: &Place, directory: &Path) -> [Folder; 2] {
+fn both(place: &Place, directory: &Path) -> [WitnessClient; 2] {
     pair(["alpha", "beta"], place, directory)
 }
 
-fn pair(names: [&str; 2], place: &Place, directory: &Path) -> [Folder; 2] {
+fn pair(names: [&str; 2], place: &Place, directory: &Path) -> [WitnessClient; 2] {
     let nodes = names.map(|name| NodeName::new(name).unwrap());
-    nodes.each_ref().map(|me| Folder::new(place, directory, me, &nodes, "test"))
+    nodes.each_ref().map(|me| WitnessClient::new(place, directory, me, &nodes, "test"))
 }
 
-fn mounted(path: &Path) -> [Folder; 2] {
+fn mounted(path: &Path) -> [WitnessClient; 2] {
     both(&Place::Dir { path: path.display().to_string() }, path)
 }
 
-async fn create(folder: &mut Folder, number: u64, out: bool) -> (u64, Made) {
-    let (newest, made) = folder.ask(Some(Creation { number, out })).await.unwrap();
+async fn create(folder: &mut WitnessClient, number: u64, out: bool) -> (u64, EntryOrigin) {
+    let (newest, made) = folder.request_lease(Some(NewStoreEntry { number, out })).await.unwrap();
     (newest.number, made)
 }
 
-async fn each_number_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
-    let empty = alpha.ask(None).await.unwrap();
-    assert_eq!((empty.0.number, empty), (0, beta.ask(None).await.unwrap()));
-    assert_eq!(create(alpha, 1, false).await, (1, Made::AsAsked));
-    assert_eq!(create(beta, 1, true).await, (1, Made::Otherwise));
-    assert_eq!(create(beta, 2, true).await, (2, Made::AsAsked));
-    assert_eq!(create(alpha, 2, false).await, (2, Made::Against));
-    assert_eq!(create(beta, 2, true).await, (2, Made::Otherwise), "another word was drawn");
+async fn each_number_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) {
+    let empty = alpha.request_lease(None).await.unwrap();
+    assert_eq!((empty.0.number, empty), (0, beta.request_lease(None).await.unwrap()));
+    assert_eq!(create(alpha, 1, false).await, (1, EntryOrigin::AsAsked));
+    assert_eq!(create(beta, 1, true).await, (1, EntryOrigin::Otherwise));
+    assert_eq!(create(beta, 2, true).await, (2, EntryOrigin::AsAsked));
+    assert_eq!(create(alpha, 2, false).await, (2, EntryOrigin::Against));
+    assert_eq!(create(beta, 2, true).await, (2, EntryOrigin::Otherwise), "another word was drawn");
     for number in 3..20 {
         let (one, other) = tokio::join!(create(alpha, number, false), create(beta, number, false));
-        assert_eq!([one, other].iter().filter(|answer| **answer == (number, Made::AsAsked)).count(), 1);
+        assert_eq!([one, other].iter().filter(|answer| **answer == (number, EntryOrigin::AsAsked)).count(), 1);
     }
-    assert_eq!(create(alpha, 1, true).await, (19, Made::Otherwise), "a number that was removed wins nothing");
-    assert_eq!(beta.ask(None).await.unwrap().0, Newest { number: 19, ..empty.0 });
+    assert_eq!(create(alpha, 1, true).await, (19, EntryOrigin::Otherwise), "a number that was removed wins nothing");
+    assert_eq!(beta.request_lease(None).await.unwrap().0, StoreHead { number: 19, ..empty.0 });
 }
 
-async fn each_right_is_given_away_once([alpha, beta]: &mut [Folder; 2]) {
-    let before = alpha.ask(None).await.unwrap();
-    let line = |number, seat| Ok((before.0.mark, Line { number, right: Right::Of(Seat(seat)) }));
-    assert_eq!(beta.ask_right(GroupId(7), 3).await, line(3, 1));
-    assert_eq!(alpha.ask_right(GroupId(7), 3).await, line(3, 1));
-    assert_eq!(beta.ask_right(GroupId(7), 3).await, line(3, 1), "an answer that was lost is given again");
-    assert_eq!(alpha.ask_right(GroupId(8), 1).await, line(1, 0), "another copy has another row");
+async fn each_right_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) {
+    let before = alpha.request_lease(None).await.unwrap();
+    let line = |number, seat| Ok((before.0.identity, GrantTerm { number, grant: WriteGrant::Of(NodeIndex(seat)) }));
+    assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1));
+    assert_eq!(alpha.request_grant(GroupId(7), 3).await, line(3, 1));
+    assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1), "an answer that was lost is given again");
+    assert_eq!(alpha.request_grant(GroupId(8), 1).await, line(1, 0), "another copy has another row");
     for number in 4..14 {
-        assert_eq!(alpha.ask_right(GroupId(7), number).await, line(number, 0));
+        assert_eq!(alpha.request_grant(GroupId(7), number).await, line(number, 0));
     }
-    assert_eq!(beta.ask_right(GroupId(7), 4).await, line(13, 0), "a number that was removed wins nothing");
-    assert_eq!(alpha.ask(None).await, Ok(before), "the row of the lease is not touched");
+    assert_eq!(beta.request_grant(GroupId(7), 4).await, line(13, 0), "a number that was removed wins nothing");
+    assert_eq!(alpha.request_lease(None).await, Ok(before), "the row of the lease is not touched");
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn a_mounted_folder_gives_each_right_away_once() {
     let mut nodes = mounted(place.path());
     each_right_is_given_away_once(&mut nodes).await;
     std::fs::create_dir(place.path().join("right.000000000007.000000000020")).unwrap();
-    assert!(nodes[0].ask_right(GroupId(7), 20).await.is_err(), "a number without a name is nobody's");
+    assert!(nodes[0].request_grant(GroupId(7), 20).await.is_err(), "a number without a name is nobody's");
 }
 
 #[tokio::test]
@@ -75,15 +75,19 @@ async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
         "with the mark, two names for the owners, and one for the challenges of each node"
     );
     std::fs::create_dir(place.path().join(digits(20))).unwrap();
-    let (newest, made) = nodes[0].ask(None).await.unwrap();
-    assert_eq!((newest.number, made), (20, Made::Against), "one that is still empty may be the other node's");
+    let (newest, made) = nodes[0].request_lease(None).await.unwrap();
+    assert_eq!((newest.number, made), (20, EntryOrigin::Against), "one that is still empty may be the other node's");
     std::fs::remove_dir_all(&place).unwrap();
     assert!(
-        nodes[0].ask(None).await.unwrap_err().to_string().contains("cd"),
+        nodes[0].request_lease(None).await.unwrap_err().to_string().contains("cd"),
         "it is not made where its mount is missing"
     );
     std::fs::create_dir(&place).unwrap();
-    assert_ne!(nodes[0].ask(None).await.unwrap().0.mark, newest.mark, "an emptied folder is another one");
+    assert_ne!(
+        nodes[0].request_lease(None).await.unwrap().0.identity,
+        newest.identity,
+        "an emptied folder is another one"
+    );
 }
 
 #[test]
@@ -93,9 +97,9 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
         let [mut alpha, _] = mounted(place.path());
         rustix::mount::mount("full", place.path(), "tmpfs", rustix::mount::MountFlags::empty(), c"size=64k").unwrap();
         std::fs::write(place.path().join("film"), vec![0; 64 * 1024]).unwrap();
-        assert!(alpha.ask(None).await.is_err());
+        assert!(alpha.request_lease(None).await.is_err());
         std::fs::remove_file(place.path().join("film")).unwrap();
-        let before = alpha.ask(None).await.unwrap();
+        let before = alpha.request_lease(None).await.unwrap();
         let disk = hanging_disk(place.path());
         let shells = || {
             let line = |entry: std::fs::DirEntry| std::fs::read_to_string(entry.path().join("cmdline")).ok();
@@ -103,12 +107,12 @@ fn a_full_folder_is_refused_and_one_that_hangs_piles_nothing_up() {
             lines.filter(|line| line.contains(place.path().to_str().unwrap())).count()
         };
         for _ in 0..3 {
-            assert!(tokio::time::timeout(Duration::from_millis(1200), alpha.ask(None)).await.is_err());
+            assert!(tokio::time::timeout(Duration::from_millis(1200), alpha.request_lease(None)).await.is_err());
             assert!(shells() <= 2, "a shell and its child");
         }
         drop(disk);
         rustix::mount::unmount(place.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
-        assert_eq!(alpha.ask(None).await, Ok(before));
+        assert_eq!(alpha.request_lease(None).await, Ok(before));
         rustix::mount::unmount(place.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
     });
 }
@@ -126,7 +130,7 @@ fn an_object_store_gives_each_number_away_once() {
             region: None,
         };
         let mut nodes = both(&place, directory.path());
-        let mut why = async || nodes[0].ask(None).await.unwrap_err().to_string();
+        let mut why = async || nodes[0].request_lease(None).await.unwrap_err().to_string();
         assert!(why().await.ends_with("systole witness setup"));
         std::fs::write(directory.path().join(KEYS), "key\r\nsecret\r\n").unwrap();
         assert!(why().await.contains("Failed to connect"));
@@ -141,7 +145,7 @@ fn an_object_store_gives_each_number_away_once() {
 }
 
 #[tokio::test]
-async fn a_store_that_says_yes_twice_is_refused() {
+async fn store_without_atomic_creation_is_refused() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = format!("http://{}", listener.local_addr().unwrap());
@@ -155,7 +159,7 @@ async fn a_store_that_says_yes_twice_is_refused() {
     std::fs::write(directory.path().join(KEYS), "key:secret").unwrap();
     let [mut alpha, _] =
         both(&Place::S3 { server, bucket: "shop".into(), prefix: String::new(), region: None }, directory.path());
-    assert_eq!(alpha.ask(None).await, Err(StoreError::NotAtomic));
+    assert_eq!(alpha.request_lease(None).await, Err(StoreError::NotAtomic));
 }
 
 #[test]
@@ -177,11 +181,11 @@ async fn two_clusters_in_one_directory_do_not_see_each_others_numbers() {
     let place = tempfile::tempdir().unwrap();
     let store = Place::Dir { path: place.path().display().to_string() };
     let [mut shop, _] = mounted(place.path());
-    assert_eq!(create(&mut shop, 5, true).await, (5, Made::AsAsked));
+    assert_eq!(create(&mut shop, 5, true).await, (5, EntryOrigin::AsAsked));
     each_number_is_given_away_once(&mut pair(["mail1", "mail2"], &store, place.path())).await;
     let [_, mut replacement] = pair(["alpha", "gamma"], &store, place.path());
-    assert_eq!(replacement.ask(None).await.unwrap().0, shop.ask(None).await.unwrap().0);
-    assert_eq!(shop.ask(None).await.unwrap().0.number, 5);
+    assert_eq!(replacement.request_lease(None).await.unwrap().0, shop.request_lease(None).await.unwrap().0);
+    assert_eq!(shop.request_lease(None).await.unwrap().0.number, 5);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! The bounded list of history entries. The same event for many groups becomes one entry, and a failure loop keeps only
 //! its first and last round, so that neither evicts the root cause.
 
-use crate::protocol::Entry;
+use crate::protocol::HistoryEntry;
 use crate::text::{clean, several};
 use std::collections::{BTreeMap, VecDeque};
 use systole_core::NodeName;
@@ -18,15 +18,15 @@ const AGAIN_MS: u64 = 60_000;
 
 /// The entries of this node, and the newest known entry number of each peer.
 #[derive(Debug, Default)]
-pub struct Book {
-    pub entries: VecDeque<Entry>,
+pub struct HistoryEntries {
+    pub entries: VecDeque<HistoryEntry>,
     pub heard: BTreeMap<NodeName, u64>,
     /// The group entries since the last other event, oldest first. Only these can be merged.
-    open: Vec<Open>,
+    open: Vec<MergeableEntry>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct MergeableEntry {
     number: u64,
     last_ms: u64,
     sentence: String,
@@ -34,12 +34,16 @@ struct Open {
     times: u32,
 }
 
-impl Book {
+impl HistoryEntries {
     /// Parses the history file, skipping damaged lines.
-    pub fn read(bytes: &[u8]) -> Book {
-        let entries: VecDeque<Entry> =
+    pub fn read(bytes: &[u8]) -> HistoryEntries {
+        let entries: VecDeque<HistoryEntry> =
             bytes.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect();
-        Book { heard: entries.back().map(|last| last.heard.clone()).unwrap_or_default(), entries, open: Vec::new() }
+        HistoryEntries {
+            heard: entries.back().map(|last| last.heard.clone()).unwrap_or_default(),
+            entries,
+            open: Vec::new(),
+        }
     }
 
     /// Serialises the entries as JSON lines.
@@ -74,7 +78,13 @@ impl Book {
         let at = alike.map_or(self.open.len(), |(at, _)| at);
         if at == self.open.len() {
             self.push(at_ms, "");
-            self.open.push(Open { number: self.newest(), last_ms: at_ms, sentence, groups: Vec::new(), times });
+            self.open.push(MergeableEntry {
+                number: self.newest(),
+                last_ms: at_ms,
+                sentence,
+                groups: Vec::new(),
+                times,
+            });
         }
         if let Some(before) = before
             && times > 2
@@ -88,7 +98,7 @@ impl Book {
     }
 
     fn rewrite(&mut self, open: usize) {
-        let Open { number, sentence, groups, times, .. } = &self.open[open];
+        let MergeableEntry { number, sentence, groups, times, .. } = &self.open[open];
         let Some(at) = self.entries.iter().rposition(|entry| entry.number == *number) else { return };
         if groups.is_empty() {
             self.entries.remove(at);
@@ -101,7 +111,7 @@ impl Book {
     fn push(&mut self, at_ms: u64, text: &str) {
         // A power failure may lose entries. Using the clock keeps new numbers above those that the peers remember.
         let number = (self.newest() + 1).max(at_ms / 1000);
-        self.entries.push_back(Entry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
+        self.entries.push_back(HistoryEntry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
         if self.entries.len() > KEPT {
             self.entries.pop_front();
         }
@@ -113,11 +123,11 @@ mod tests {
     use super::*;
 
     fn after_a_death(events: impl Iterator<Item = (u64, &'static str, u64)>) -> Vec<String> {
-        let mut book = Book::default();
+        let mut book = HistoryEntries::default();
         book.note(0, "a is dead");
         events
             .for_each(|(at_ms, what, group)| book.note_of_group(at_ms, format!("{GROUP} {what}"), format!("g{group}")));
-        Book::read(book.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
+        HistoryEntries::read(book.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
     }
 
     #[test]
@@ -129,9 +139,9 @@ mod tests {
 
     #[test]
     fn numbers_that_a_power_cut_lost_are_not_given_again() {
-        let mut book = Book::default();
+        let mut book = HistoryEntries::default();
         book.note(100_000, "on disk");
-        let mut next = Book::read(book.text().as_bytes());
+        let mut next = HistoryEntries::read(book.text().as_bytes());
         book.note(101_000, "heard by the other node, and lost");
         next.note(130_000, "after the boot");
         assert!(next.newest() > book.newest());

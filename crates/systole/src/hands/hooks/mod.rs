@@ -5,13 +5,13 @@ pub mod script;
 #[cfg(test)]
 mod tests;
 
-use super::agent::environment::Environment;
-use super::agent::process::{Call, Turn, exit_words};
+use super::agent::environment::ScriptEnvironment;
+use super::agent::process::{ProcessLock, ProgramCall, describe_exit};
 use super::agent::trusted;
-use super::work::Report;
-use crate::bridge::Level;
+use super::work::TaskReport;
+use crate::bridge::LogLevel;
 use crate::protocol::{Finding, FindingKind};
-use script::Verdict;
+use script::ScriptVerdict;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -29,13 +29,13 @@ const QUEUE: usize = 64;
 /// A script that takes longer is killed, with all that it started.
 const DEADLINE: Duration = Duration::from_secs(60);
 /// The interval between checks of the script's permissions.
-const LOOK: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// The time to wait for a killed script to exit.
-const BURIAL: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's state changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Change {
+struct PeerStateChange {
     node: NodeName,
     state: NodeState,
     /// Our own state at that moment.
@@ -46,27 +46,27 @@ struct Change {
 #[derive(Debug)]
 pub struct Hooks {
     /// `None` once closed.
-    queue: Option<Sender<Change>>,
+    queue: Option<Sender<PeerStateChange>>,
     own: NodeState,
     /// The last state of each peer, so that two events for one change run the script once.
     known: Vec<(NodeName, NodeState)>,
-    notes: UnboundedSender<Report>,
-    turn: Turn,
+    notes: UnboundedSender<TaskReport>,
+    turn: ProcessLock,
     worker: JoinHandle<()>,
 }
 
 impl Hooks {
     /// Starts the worker task.
-    pub fn start(configuration: &Configuration, notes: UnboundedSender<Report>) -> Hooks {
+    pub fn start(configuration: &Configuration, notes: UnboundedSender<TaskReport>) -> Hooks {
         Hooks::with(configuration, notes, DEADLINE)
     }
 
-    fn with(configuration: &Configuration, notes: UnboundedSender<Report>, deadline: Duration) -> Hooks {
+    fn with(configuration: &Configuration, notes: UnboundedSender<TaskReport>, deadline: Duration) -> Hooks {
         let (queue, changes) = channel(QUEUE);
-        let turn = Turn::default();
-        let runner = Runner {
+        let turn = ProcessLock::default();
+        let runner = HookRunner {
             directory: configuration.directory.join("rc.d"),
-            environment: Environment::new(configuration),
+            environment: ScriptEnvironment::new(configuration),
             notes: notes.clone(),
             turn: turn.clone(),
             deadline,
@@ -77,7 +77,7 @@ impl Hooks {
     }
 
     /// Queues a call if the event changes a peer's state. Never blocks.
-    pub fn told(&mut self, event: &Event) {
+    pub fn handle_event(&mut self, event: &Event) {
         let (node, state) = match event {
             Event::LocalState { state } => {
                 self.own = *state;
@@ -93,14 +93,16 @@ impl Hooks {
             None => self.known.push((node.clone(), state)),
         }
         let Some(queue) = &self.queue else { return };
-        if let Err(TrySendError::Full(lost)) = queue.try_send(Change { node: node.clone(), state, own: self.own }) {
+        if let Err(TrySendError::Full(lost)) =
+            queue.try_send(PeerStateChange { node: node.clone(), state, own: self.own })
+        {
             let text = format!(
                 "The script rc.d/{STATUS} is too slow, and is {QUEUE} events behind; dropped the event that {} \
                  is {}.",
                 lost.node,
                 lost.state.as_str()
             );
-            let _ = self.notes.send(Report::Note { level: Level::Warn, text });
+            let _ = self.notes.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
     }
 
@@ -109,34 +111,34 @@ impl Hooks {
         self.queue = None;
         if tokio::time::timeout(within, &mut self.worker).await.is_err() {
             self.worker.abort();
-            let _ = tokio::time::timeout(BURIAL, self.turn.wait()).await;
+            let _ = tokio::time::timeout(KILL_TIMEOUT, self.turn.wait()).await;
         }
     }
 }
 
 /// Runs one script after the other.
-struct Runner {
+struct HookRunner {
     directory: PathBuf,
-    environment: Environment,
-    notes: UnboundedSender<Report>,
-    turn: Turn,
+    environment: ScriptEnvironment,
+    notes: UnboundedSender<TaskReport>,
+    turn: ProcessLock,
     deadline: Duration,
     /// Why the script was last refused, so that the reason is logged only once.
     refused: String,
 }
 
-impl Runner {
-    async fn run(mut self, mut changes: Receiver<Change>) {
+impl HookRunner {
+    async fn run(mut self, mut changes: Receiver<PeerStateChange>) {
         let directory = self.directory.clone();
         let unused = tokio::task::spawn_blocking(move || script::unused(&directory)).await;
         for name in unused.unwrap_or_default() {
             let text = format!("{} is not run: {}", self.directory.join(&name).display(), script::why_unused(&name));
-            self.note(Level::Info, text);
+            self.note(LogLevel::Info, text);
         }
         loop {
-            self.look().await;
-            match tokio::time::timeout(LOOK, changes.recv()).await {
-                Ok(Some(change)) => self.one(&change).await,
+            self.check_permissions().await;
+            match tokio::time::timeout(CHECK_INTERVAL, changes.recv()).await {
+                Ok(Some(change)) => self.run_script(&change).await,
                 Ok(None) => return,
                 Err(_) => {}
             }
@@ -144,7 +146,7 @@ impl Runner {
     }
 
     /// Checks in advance that the script is safe to run as root.
-    async fn look(&self) {
+    async fn check_permissions(&self) {
         let path = self.directory.join(STATUS);
         let about = FindingKind::Hook.of(path.display());
         let looked = tokio::task::spawn_blocking(move || trusted(&path)).await;
@@ -152,34 +154,34 @@ impl Runner {
         let _ = self.notes.send(match looked {
             Ok(Err(error)) if error.kind() != ErrorKind::NotFound => {
                 let text = format!("{about} is not run when the state of a node changes: {error}");
-                Report::Found(Finding::new(about, text))
+                TaskReport::Found(Finding::new(about, text))
             }
-            _ => Report::Mended(about),
+            _ => TaskReport::Resolved(about),
         });
     }
 
-    async fn one(&mut self, change: &Change) {
+    async fn run_script(&mut self, change: &PeerStateChange) {
         let path = self.directory.join(STATUS);
         let looked = path.clone();
         // A hung disk must not block the event loop.
         let verdict = tokio::task::spawn_blocking(move || script::judge(&looked)).await;
         match verdict {
-            Ok(Verdict::Run) => self.refused.clear(),
-            Ok(Verdict::Absent) | Err(_) => return,
-            Ok(Verdict::Refused(why)) => {
+            Ok(ScriptVerdict::Run) => self.refused.clear(),
+            Ok(ScriptVerdict::Absent) | Err(_) => return,
+            Ok(ScriptVerdict::Refused(why)) => {
                 if self.refused != why {
-                    self.note(Level::Warn, format!("{} is not run: {why}", path.display()));
+                    self.note(LogLevel::Warn, format!("{} is not run: {why}", path.display()));
                     self.refused = why;
                 }
                 return;
             }
         }
         let state = change.state.as_str();
-        self.note(Level::Info, format!("Running {} {STATUS} (node {} is {state})", path.display(), change.node));
+        self.note(LogLevel::Info, format!("Running {} {STATUS} (node {} is {state})", path.display(), change.node));
         let facts =
             [("HA_t", STATUS), ("HA_src", change.node.as_str()), ("HA_st", state), ("HA_OSTATUS", change.own.as_str())];
         let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let call = Call {
+        let call = ProgramCall {
             program: path.clone(),
             arguments: vec![STATUS.into()],
             environment: self.environment.with(facts).pairs().to_vec(),
@@ -189,19 +191,22 @@ impl Runner {
             Ok(finished) if finished.status.success() => {
                 let said = finished.output.last_lines();
                 if !said.is_empty() {
-                    self.note(Level::Info, format!("{}: {said}", path.display()));
+                    self.note(LogLevel::Info, format!("{}: {said}", path.display()));
                 }
             }
             Ok(finished) => {
-                let words = exit_words(finished.status);
-                self.note(Level::Warn, format!("{} failed with {words}{}", path.display(), finished.output.said()));
+                let words = describe_exit(finished.status);
+                self.note(
+                    LogLevel::Warn,
+                    format!("{} failed with {words}{}", path.display(), finished.output.error_suffix()),
+                );
             }
-            Err(error) => self.note(Level::Warn, error.to_string()),
+            Err(error) => self.note(LogLevel::Warn, error.to_string()),
         }
     }
 
-    fn note(&self, level: Level, text: String) {
+    fn note(&self, level: LogLevel, text: String) {
         // The channel closes when the process exits.
-        let _ = self.notes.send(Report::Note { level, text });
+        let _ = self.notes.send(TaskReport::Log { level, text });
     }
 }

@@ -11,7 +11,7 @@ use std::path::Path;
 const SIZE: u64 = 256 * 1024;
 
 /// The programs with which Heartbeat's scripts moved resources. Calling one would bypass the daemon's safety checks.
-const ACTS: [&str; 9] = [
+const RESOURCE_PROGRAMS: [&str; 9] = [
     "mach_down",
     "req_resource",
     "ResourceManager",
@@ -25,7 +25,7 @@ const ACTS: [&str; 9] = [
 
 /// Whether a script may run.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Verdict {
+pub enum ScriptVerdict {
     Run,
     /// The script does not exist.
     Absent,
@@ -34,18 +34,18 @@ pub enum Verdict {
 }
 
 /// Checks the permissions and content of a script.
-pub fn judge(path: &Path) -> Verdict {
+pub fn judge(path: &Path) -> ScriptVerdict {
     match trusted(path) {
         Ok(()) => {}
-        Err(error) if error.kind() == ErrorKind::NotFound => return Verdict::Absent,
-        Err(error) => return Verdict::Refused(error.to_string()),
+        Err(error) if error.kind() == ErrorKind::NotFound => return ScriptVerdict::Absent,
+        Err(error) => return ScriptVerdict::Refused(error.to_string()),
     }
     let mut text = Vec::new();
     match File::open(path).and_then(|file| file.take(SIZE).read_to_end(&mut text)) {
-        Err(error) => Verdict::Refused(format!("it cannot be read: {error}")),
+        Err(error) => ScriptVerdict::Refused(format!("it cannot be read: {error}")),
         Ok(_) => match acts(&String::from_utf8_lossy(&text)) {
-            None => Verdict::Run,
-            Some(word) => Verdict::Refused(format!(
+            None => ScriptVerdict::Run,
+            Some(word) => ScriptVerdict::Refused(format!(
                 "it calls {word}, which would move resources without systoled knowing. Remove that call from \
                  the script"
             )),
@@ -57,7 +57,7 @@ pub fn judge(path: &Path) -> Verdict {
 fn acts(text: &str) -> Option<&'static str> {
     text.lines().find_map(|line| {
         let mut words = code(line).split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-        words.find_map(|word| ACTS.into_iter().find(|act| *act == word))
+        words.find_map(|word| RESOURCE_PROGRAMS.into_iter().find(|act| *act == word))
     })
 }
 

@@ -7,19 +7,19 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-struct Place {
+struct HookFixture {
     dir: tempfile::TempDir,
     hooks: Hooks,
-    notes: UnboundedReceiver<Report>,
+    notes: UnboundedReceiver<TaskReport>,
 }
 
-fn place(script: &str, deadline: Duration) -> Place {
+fn place(script: &str, deadline: Duration) -> HookFixture {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("rc.d")).unwrap();
     write_script(&dir.path().join("rc.d/status"), script);
     let configuration = Configuration { directory: dir.path().into(), ..configuration(vec![]) };
     let (notes, told) = unbounded_channel();
-    Place { hooks: Hooks::with(&configuration, notes, deadline), notes: told, dir }
+    HookFixture { hooks: Hooks::with(&configuration, notes, deadline), notes: told, dir }
 }
 
 fn node(name: &str) -> NodeName {
@@ -31,12 +31,12 @@ fn state(name: &str, state: NodeState) -> Event {
 }
 
 /// The next line of the log that contains these words; those before are dropped.
-async fn note(notes: &mut UnboundedReceiver<Report>, words: &str) -> String {
+async fn note(notes: &mut UnboundedReceiver<TaskReport>, words: &str) -> String {
     let mut seen = Vec::new();
     let wait = async {
         loop {
             match notes.recv().await {
-                Some(Report::Note { level, text }) if text.contains(words) => return format!("{level:?} {text}"),
+                Some(TaskReport::Log { level, text }) if text.contains(words) => return format!("{level:?} {text}"),
                 Some(other) => seen.push(other),
                 None => panic!("never: {words}"),
             }
@@ -60,7 +60,7 @@ async fn each_change_of_a_node_runs_the_script_once_with_checked_facts_only() {
         Event::PeerLeft { node: node("beta") },
         Event::LateBeat { node: node("beta"), interval_ms: 9 },
     ] {
-        place.hooks.told(&event);
+        place.hooks.handle_event(&event);
     }
     place.hooks.close(LONG).await;
     let ran = std::fs::read_to_string(place.dir.path().join("ran")).unwrap();
@@ -85,8 +85,8 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
          {UNTIL_TIMEOUT_IS_ARMED}; sleep 1000 & echo $! >$HA_DIR/pid; touch $HA_DIR/hangs; wait\n"
     );
     let mut place = place(&script, LONG);
-    place.hooks.told(&state("beta", NodeState::Up));
-    place.hooks.told(&state("beta", NodeState::Active));
+    place.hooks.handle_event(&state("beta", NodeState::Up));
+    place.hooks.handle_event(&state("beta", NodeState::Active));
     until("it hangs", || place.dir.path().join("hangs").exists()).await;
     skip_time(LONG).await;
     note(&mut place.notes, "timed out after").await;
@@ -94,25 +94,25 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
     let pid = std::fs::read_to_string(place.dir.path().join("pid")).unwrap().trim().parse().unwrap();
     // It is killed by then; its entry goes when it has been reaped.
-    until("its child is gone", || crate::machine::family::Kin::of(pid).is_none()).await;
+    until("its child is gone", || crate::machine::family::ProcessStat::of(pid).is_none()).await;
 }
 
 #[tokio::test]
 async fn the_end_does_not_wait_for_a_script_and_leaves_none() {
     let mut place = place("#!/bin/sh\necho $$ >$HA_DIR/pid; exec sleep 1000\n", 10 * LONG);
-    place.hooks.told(&state("beta", NodeState::Dead));
+    place.hooks.handle_event(&state("beta", NodeState::Dead));
     let file = place.dir.path().join("pid");
     until("the script runs", || std::fs::read_to_string(&file).is_ok_and(|text| text.ends_with('\n'))).await;
     tokio::time::timeout(LONG, place.hooks.close(Duration::from_millis(50))).await.expect("the end waits");
     let pid = std::fs::read_to_string(&file).unwrap();
-    assert_eq!(crate::machine::family::Kin::of(pid.trim().parse().unwrap()), None);
+    assert_eq!(crate::machine::family::ProcessStat::of(pid.trim().parse().unwrap()), None);
 }
 
 #[tokio::test]
 async fn a_flood_is_bounded_and_told() {
     let mut place = place("#!/bin/sh\nexec sleep 1000\n", LONG);
     for number in 0..=QUEUE + 1 {
-        place.hooks.told(&state(&format!("node{number}"), NodeState::Up));
+        place.hooks.handle_event(&state(&format!("node{number}"), NodeState::Up));
     }
     let lost = note(&mut place.notes, "events behind").await;
     assert!(
@@ -127,12 +127,12 @@ async fn a_flood_is_bounded_and_told() {
 #[tokio::test]
 async fn a_refused_script_is_told_once() {
     let mut place = place("#!/bin/sh\n. $HA_FUNCS\ncase $HA_st in\n  dead) $HA_BIN/mach_down $HA_src;;\nesac\n", LONG);
-    place.hooks.told(&state("beta", NodeState::Up));
-    place.hooks.told(&state("beta", NodeState::Dead));
+    place.hooks.handle_event(&state("beta", NodeState::Up));
+    place.hooks.handle_event(&state("beta", NodeState::Dead));
     place.hooks.close(LONG).await;
     let mut texts = Vec::new();
     while let Ok(report) = place.notes.try_recv() {
-        texts.extend(if let Report::Note { text, .. } = report { Some(text) } else { None });
+        texts.extend(if let TaskReport::Log { text, .. } = report { Some(text) } else { None });
     }
     assert_eq!(texts.len(), 1, "{texts:?}");
     assert!(texts[0].contains("rc.d/status is not run: it calls mach_down"), "{texts:?}");
@@ -142,15 +142,15 @@ async fn a_refused_script_is_told_once() {
 fn only_root_s_own_scripts_run() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("status");
-    assert_eq!(judge(&path), Verdict::Absent);
+    assert_eq!(judge(&path), ScriptVerdict::Absent);
     let refused = |path: &Path, words: &str| match judge(path) {
-        Verdict::Refused(why) => assert!(why.contains(words), "{why}"),
+        ScriptVerdict::Refused(why) => assert!(why.contains(words), "{why}"),
         other => panic!("{other:?}"),
     };
     write_script(&path, "#!/bin/sh\n# once it called mach_down\necho \"$HA_src#harc\" my_mach_down\n");
     refused(&path, "harc");
     write_script(&path, "#!/bin/sh\n# once it called mach_down\nlogger $HA_src # not hb_standby\n");
-    assert_eq!(judge(&path), Verdict::Run);
+    assert_eq!(judge(&path), ScriptVerdict::Run);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o775)).unwrap();
     refused(&path, "writable by users other than root");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();

@@ -2,42 +2,44 @@
 
 use super::Inbox;
 use crate::bridge::ToHeart;
-use crate::hands::asides::{Aside, Others};
+use crate::hands::asides::{PeerMessage, PeerSender};
 use std::time::Instant;
-use systole_core::{Body, NodeName, Observed};
+use systole_core::{MessageBody, NodeName, ObservedGaps};
 
 impl Inbox {
-    pub(super) fn heard_from_peer(&mut self, from: NodeName, body: Body) {
-        match Aside::of(&body) {
-            Some(Aside::Told(all)) => self.notices.told_elsewhere(all),
-            Some(Aside::Died) => drop(self.died.insert(from, Instant::now())),
-            Some(Aside::SplitBrain { group, at_ms }) => self.split_brains.reported(group, from, at_ms),
-            Some(Aside::Cleanup(group)) => {
+    pub(super) fn heard_from_peer(&mut self, from: NodeName, body: MessageBody) {
+        match PeerMessage::of(&body) {
+            Some(PeerMessage::Notified(all)) => self.notices.delivered_by_peer(all),
+            Some(PeerMessage::Died) => drop(self.died.insert(from, Instant::now())),
+            Some(PeerMessage::SplitBrain { group, at_ms }) => self.split_brains.reported(group, from, at_ms),
+            Some(PeerMessage::Cleanup(group)) => {
                 self.split_brains.clear(group);
                 self.readiness.forget_unreachable(group);
             }
-            Some(Aside::Probe(messages)) => self.readiness.receive(&from, messages),
-            Some(Aside::ArpRequested { number, sender, target }) => {
+            Some(PeerMessage::Probe(messages)) => self.readiness.receive(&from, messages),
+            Some(PeerMessage::ArpRequested { number, sender, target }) => {
                 self.arp_suppression.requested(from, number, sender, target);
             }
-            Some(Aside::ArpSeen { number, seen }) => self.arp_suppression.reported(from, number, seen),
-            Some(Aside::Paused(pulse_ms)) => self.remember_gaps(from, Observed { pulse_ms, ..Observed::default() }),
-            Some(Aside::Newest(_)) | None => self.comparing.heard(from, body),
+            Some(PeerMessage::ArpSeen { number, seen }) => self.arp_suppression.reported(from, number, seen),
+            Some(PeerMessage::Paused(pulse_ms)) => {
+                self.remember_gaps(from, ObservedGaps { probe_gap_ms: pulse_ms, ..ObservedGaps::default() })
+            }
+            Some(PeerMessage::Newest(_)) | None => self.comparing.receive(from, body),
         }
     }
 
     /// Whatever pauses one machine, such as a nightly snapshot, mostly pauses its peer too. So both learn the gap.
-    pub(super) fn observed_gaps(&mut self, node: NodeName, observed: Observed) {
-        if observed.pulse_ms > 0 {
-            let peer = Others { nodes: vec![node.clone()], to_heart: self.to_heart.clone() };
-            peer.hear_twice(Aside::Paused(observed.pulse_ms));
+    pub(super) fn observed_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
+        if observed.probe_gap_ms > 0 {
+            let peer = PeerSender { nodes: vec![node.clone()], to_heart: self.to_heart.clone() };
+            peer.send_twice(PeerMessage::Paused(observed.probe_gap_ms));
         }
         self.remember_gaps(node, observed);
     }
 
-    fn remember_gaps(&mut self, node: NodeName, observed: Observed) {
+    fn remember_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
         if let Some(week) = self.silences.add(node, observed) {
-            self.tell_heart(ToHeart::News(week));
+            self.send_to_heart(ToHeart::Input(week));
         }
     }
 }

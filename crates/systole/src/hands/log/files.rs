@@ -1,8 +1,8 @@
 //! Appends to `logfile` and `debugfile` in Heartbeat's format, and reopens them after rotation.
 
-use super::line::Line;
-use super::outlet::Target;
-use crate::bridge::Level;
+use super::line::LogLine;
+use super::outlet::LogSink;
+use crate::bridge::LogLevel;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
-    least: Level,
+    least: LogLevel,
     open: Option<File>,
 }
 
 impl LogFile {
     /// Creates the target. The file is opened for the first line.
-    pub fn new(path: &Path, least: Level) -> LogFile {
+    pub fn new(path: &Path, least: LogLevel) -> LogFile {
         LogFile { path: path.to_owned(), least, open: None }
     }
 
@@ -46,13 +46,13 @@ impl LogFile {
     }
 }
 
-impl Target for LogFile {
+impl LogSink for LogFile {
     fn name(&self) -> String {
-        let word = if self.least == Level::Debug { "debugfile" } else { "logfile" };
+        let word = if self.least == LogLevel::Debug { "debugfile" } else { "logfile" };
         format!("{word} {}", self.path.display())
     }
 
-    fn write(&mut self, line: &Line) -> io::Result<()> {
+    fn write(&mut self, line: &LogLine) -> io::Result<()> {
         if line.level < self.least {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Rate-limits repeated log lines: three pass within ten seconds, and the rest are summarised in one line.
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -13,19 +13,19 @@ const WATCHED: usize = 64;
 
 /// The lines seen lately.
 #[derive(Debug, Default)]
-pub struct Limit {
-    seen: BTreeMap<(Level, String), Seen>,
+pub struct RepeatLimiter {
+    seen: BTreeMap<(LogLevel, String), RepeatCount>,
 }
 
 #[derive(Debug)]
-struct Seen {
+struct RepeatCount {
     since: Instant,
     times: u64,
 }
 
-impl Limit {
+impl RepeatLimiter {
     /// May this line be written?
-    pub fn pass(&mut self, now: Instant, level: Level, text: &str) -> bool {
+    pub fn pass(&mut self, now: Instant, level: LogLevel, text: &str) -> bool {
         let key = (level, text.to_owned());
         if let Some(seen) = self.seen.get_mut(&key) {
             seen.times += 1;
@@ -39,12 +39,12 @@ impl Limit {
                 None => return true,
             };
         }
-        self.seen.insert(key, Seen { since: now, times: 1 });
+        self.seen.insert(key, RepeatCount { since: now, times: 1 });
         true
     }
 
     /// Closes expired windows, and returns a summary for each that suppressed lines.
-    pub fn due(&mut self, now: Instant) -> Vec<(Level, String)> {
+    pub fn due(&mut self, now: Instant) -> Vec<(LogLevel, String)> {
         let mut told = Vec::new();
         self.seen.retain(|(level, text), seen| {
             let over = now.saturating_duration_since(seen.since) >= WINDOW;
@@ -57,7 +57,7 @@ impl Limit {
         told
     }
 
-    /// Returns when [`Limit::due`] next has a summary.
+    /// Returns when [`RepeatLimiter::due`] next has a summary.
     pub fn next_due(&self) -> Option<Instant> {
         self.seen.values().filter(|seen| seen.times > FREE).map(|seen| seen.since + WINDOW).min()
     }

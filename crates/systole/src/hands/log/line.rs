@@ -1,8 +1,8 @@
 //! A sanitised log line of bounded length, and its Heartbeat and JSON formats.
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::text::clean;
-use crate::time::Local;
+use crate::time::LocalTimestamp;
 use serde::Serialize;
 use systole_core::Event;
 
@@ -13,12 +13,12 @@ const HEAD_MAX: usize = 160;
 
 /// A line ready for every target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct LogLine {
     /// Wall clock, milliseconds since 1970.
     pub at_ms: u64,
     pub node: String,
     pub pid: u32,
-    pub level: Level,
+    pub level: LogLevel,
     /// Already clean and bounded.
     pub text: String,
     /// The structured event, set only on its first line.
@@ -26,16 +26,16 @@ pub struct Line {
     pub event: Option<Event>,
 }
 
-impl Line {
+impl LogLine {
     /// Cleans and bounds the text.
-    pub fn new(at_ms: u64, level: Level, text: &str, event: Option<&Event>, node: &str, pid: u32) -> Line {
+    pub fn new(at_ms: u64, level: LogLevel, text: &str, event: Option<&Event>, node: &str, pid: u32) -> LogLine {
         let text = clean(text, LINE_MAX - HEAD_MAX);
-        Line { at_ms, level, text, event: event.cloned(), node: node.to_owned(), pid }
+        LogLine { at_ms, level, text, event: event.cloned(), node: node.to_owned(), pid }
     }
 
     /// `Nov 22 17:32:54`, the day padded with a blank.
     pub fn stamp(&self) -> String {
-        Local::at(self.at_ms).stamp(" ")
+        LocalTimestamp::at(self.at_ms).stamp(" ")
     }
 
     /// Returns the part after the syslog tag: `[18]: info: text`.
@@ -54,32 +54,32 @@ impl Line {
         struct Object<'a> {
             at: String,
             #[serde(flatten)]
-            line: &'a Line,
+            line: &'a LogLine,
         }
-        serde_json::to_string(&Object { at: Local::at(self.at_ms).rfc3339(), line: self }).unwrap_or_default()
+        serde_json::to_string(&Object { at: LocalTimestamp::at(self.at_ms).rfc3339(), line: self }).unwrap_or_default()
     }
 }
 
 /// Heartbeat's word for a level.
-pub fn word(level: Level) -> &'static str {
+pub fn word(level: LogLevel) -> &'static str {
     match level {
-        Level::Debug => "debug",
-        Level::Info => "info",
-        Level::Notice => "notice",
-        Level::Warn => "WARN",
-        Level::Error => "ERROR",
-        Level::Crit => "CRIT",
+        LogLevel::Debug => "debug",
+        LogLevel::Info => "info",
+        LogLevel::Notice => "notice",
+        LogLevel::Warn => "WARN",
+        LogLevel::Error => "ERROR",
+        LogLevel::Crit => "CRIT",
     }
 }
 
 /// The severity of syslog and of the journal.
-pub fn severity(level: Level) -> u8 {
+pub fn severity(level: LogLevel) -> u8 {
     match level {
-        Level::Crit => 2,
-        Level::Error => 3,
-        Level::Warn => 4,
-        Level::Notice => 5,
-        Level::Info => 6,
-        Level::Debug => 7,
+        LogLevel::Crit => 2,
+        LogLevel::Error => 3,
+        LogLevel::Warn => 4,
+        LogLevel::Notice => 5,
+        LogLevel::Info => 6,
+        LogLevel::Debug => 7,
     }
 }

@@ -1,9 +1,9 @@
 //! Standard output, for a person (`--log human`), the journal, or a program (`--log json`).
 
-use super::line::{Line, severity, word};
-use super::outlet::Target;
-use crate::bridge::Level;
-use crate::time::Local;
+use super::line::{LogLine, severity, word};
+use super::outlet::LogSink;
+use crate::bridge::LogLevel;
+use crate::time::LocalTimestamp;
 use std::io::{self, Write};
 
 /// Logs to standard output, formatting each line with `spell`.
@@ -11,16 +11,16 @@ use std::io::{self, Write};
 pub struct Stdout {
     /// Lines of level debug are written too.
     pub debug: bool,
-    pub spell: fn(&Line) -> String,
+    pub spell: fn(&LogLine) -> String,
 }
 
-impl Target for Stdout {
+impl LogSink for Stdout {
     fn name(&self) -> String {
         "standard output".into()
     }
 
-    fn write(&mut self, line: &Line) -> io::Result<()> {
-        if line.level == Level::Debug && !self.debug {
+    fn write(&mut self, line: &LogLine) -> io::Result<()> {
+        if line.level == LogLevel::Debug && !self.debug {
             return Ok(());
         }
         let mut out = io::stdout().lock();
@@ -36,21 +36,21 @@ pub fn is_journal() -> bool {
 }
 
 /// `<6>text`
-pub fn journal(line: &Line) -> String {
+pub fn journal(line: &LogLine) -> String {
     format!("<{}>{}\n", severity(line.level), line.text)
 }
 
 /// Formats a line as `17:32:54 text`. Warnings and errors also show their level.
-pub fn human(line: &Line, colour: bool) -> String {
-    let stamp = Local::at(line.at_ms).time();
+pub fn human(line: &LogLine, colour: bool) -> String {
+    let stamp = LocalTimestamp::at(line.at_ms).time();
     let text =
-        if line.level >= Level::Warn { format!("{}: {}", word(line.level), line.text) } else { line.text.clone() };
+        if line.level >= LogLevel::Warn { format!("{}: {}", word(line.level), line.text) } else { line.text.clone() };
     let code = match line.level {
         _ if !colour => return format!("{stamp}  {text}\n"),
-        Level::Debug => "2",
-        Level::Info | Level::Notice => "0",
-        Level::Warn => "33",
-        Level::Error | Level::Crit => "1;31",
+        LogLevel::Debug => "2",
+        LogLevel::Info | LogLevel::Notice => "0",
+        LogLevel::Warn => "33",
+        LogLevel::Error | LogLevel::Crit => "1;31",
     };
     format!("\x1b[2m{stamp}\x1b[0m  \x1b[{code}m{text}\x1b[0m\n")
 }

@@ -1,15 +1,15 @@
 //! Sends lines to the local syslog in glibc's format, with Heartbeat's tag.
 
-use super::line::{Line, severity};
-use super::outlet::Target;
-use crate::bridge::Level;
+use super::line::{LogLine, severity};
+use super::outlet::LogSink;
+use crate::bridge::LogLevel;
 use std::io::{self, Write};
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The write timeout, after which the line is lost.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The number of a facility of ha.cf's `logfacility`; `None` for an unknown word.
 pub fn facility(word: &str) -> Option<u8> {
@@ -25,23 +25,23 @@ pub fn facility(word: &str) -> Option<u8> {
 
 /// The syslog socket. Most daemons use datagrams; some, such as syslog-ng, use a stream.
 #[derive(Debug)]
-enum Socket {
+enum SyslogSocket {
     Datagram(UnixDatagram),
     Stream(UnixStream),
 }
 
-impl Socket {
-    fn connect(path: &Path) -> io::Result<Socket> {
+impl SyslogSocket {
+    fn connect(path: &Path) -> io::Result<SyslogSocket> {
         let datagram = UnixDatagram::unbound()?;
         match datagram.connect(path) {
             Ok(()) => {
-                datagram.set_write_timeout(Some(PATIENCE))?;
-                Ok(Socket::Datagram(datagram))
+                datagram.set_write_timeout(Some(WRITE_TIMEOUT))?;
+                Ok(SyslogSocket::Datagram(datagram))
             }
             Err(error) if error.raw_os_error() == Some(rustix::io::Errno::PROTOTYPE.raw_os_error()) => {
                 let stream = UnixStream::connect(path)?;
-                stream.set_write_timeout(Some(PATIENCE))?;
-                Ok(Socket::Stream(stream))
+                stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
+                Ok(SyslogSocket::Stream(stream))
             }
             Err(error) => Err(error),
         }
@@ -49,9 +49,9 @@ impl Socket {
 
     fn send(&mut self, line: &str) -> io::Result<()> {
         match self {
-            Socket::Datagram(socket) => socket.send(line.as_bytes()).map(drop),
+            SyslogSocket::Datagram(socket) => socket.send(line.as_bytes()).map(drop),
             // In a stream a zero byte ends the line.
-            Socket::Stream(socket) => socket.write_all(format!("{line}\0").as_bytes()),
+            SyslogSocket::Stream(socket) => socket.write_all(format!("{line}\0").as_bytes()),
         }
     }
 }
@@ -62,7 +62,7 @@ pub struct Syslog {
     path: PathBuf,
     facility: u8,
     debug: bool,
-    socket: Option<Socket>,
+    socket: Option<SyslogSocket>,
 }
 
 impl Syslog {
@@ -72,13 +72,13 @@ impl Syslog {
     }
 }
 
-impl Target for Syslog {
+impl LogSink for Syslog {
     fn name(&self) -> String {
         format!("syslog ({})", self.path.display())
     }
 
-    fn write(&mut self, line: &Line) -> io::Result<()> {
-        if line.level == Level::Debug && !self.debug {
+    fn write(&mut self, line: &LogLine) -> io::Result<()> {
+        if line.level == LogLevel::Debug && !self.debug {
             return Ok(());
         }
         let priority = u32::from(self.facility) * 8 + u32::from(severity(line.level));
@@ -90,7 +90,7 @@ impl Target for Syslog {
             return Ok(());
         }
         // Never connected, or the daemon behind the socket was restarted: one fresh connection.
-        let mut socket = Socket::connect(&self.path)?;
+        let mut socket = SyslogSocket::connect(&self.path)?;
         socket.send(&text)?;
         self.socket = Some(socket);
         Ok(())

@@ -3,12 +3,12 @@
 
 mod hanging;
 
-use super::{AGAIN, HANGS, Memory};
+use super::{AGAIN, HANGS, IdentityPersister};
 use crate::hands::testing::{in_private_network, until};
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
-use crate::state::peers::{self, Heard};
-use crate::state::{Directory, Store, Writer};
+use crate::state::peers::{self, StoredPeer};
+use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use rustix::mount::MountFlags;
 use std::path::Path;
 use std::time::Duration;
@@ -20,16 +20,16 @@ fn node(name: &str) -> NodeName {
 }
 
 /// Starts the writer for node alpha in generation 5, and returns it with its reports.
-fn memory(dir: &Path) -> (Memory, UnboundedReceiver<Report>) {
+fn memory(dir: &Path) -> (IdentityPersister, UnboundedReceiver<TaskReport>) {
     let (notes, reports) = unbounded_channel();
-    let mut memory = Memory::new(&crate::hands::tests::begin(dir), notes);
+    let mut memory = IdentityPersister::new(&crate::hands::tests::begin(dir), notes);
     memory.begin();
     (memory, reports)
 }
 
-async fn said(reports: &mut UnboundedReceiver<Report>) -> String {
+async fn said(reports: &mut UnboundedReceiver<TaskReport>) -> String {
     match reports.recv().await.unwrap() {
-        Report::Note { text, .. } | Report::Found(Finding { text, .. }) => text,
+        TaskReport::Log { text, .. } | TaskReport::Found(Finding { text, .. }) => text,
         other => panic!("{other:?}"),
     }
 }
@@ -40,14 +40,14 @@ async fn peers_that_are_not_heard_now_keep_their_line_and_strangers_lose_it() {
     let state = dir.path().join("state");
     std::fs::create_dir(&state).unwrap();
     let heard =
-        |life, number| Heard { life: Generation(life), number: Sequence(number), unstopped: Default::default() };
+        |life, number| StoredPeer { life: Generation(life), number: Sequence(number), unstopped: Default::default() };
     let place = |name: &str, life, number| (node(name), heard(life, number));
     let before = [place("alpha", 3, 4), place("beta", 5, 6), place("former", 7, 8)].into();
     std::fs::write(state.join("peers"), peers::text(&before)).unwrap();
     let (mut memory, _reports) = memory(dir.path());
     memory.remember_peer(node("beta"), heard(6, 1));
     memory.close(Duration::from_secs(30)).await;
-    let (after, damage) = peers::load(&Store::new(Directory::new(&state), Writer::Hands));
+    let (after, damage) = peers::load(&StateStore::new(DiskDirectory::new(&state), WriterProcess::Hands));
     assert_eq!(after, [place("alpha", 3, 4), place("beta", 6, 1)].into());
     assert_eq!(damage, None);
 }
@@ -71,7 +71,7 @@ async fn a_directory_that_is_removed_while_it_runs_is_written_again_and_told_of(
 async fn before_the_lock_is_ours_nothing_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let (notes, _reports) = unbounded_channel();
-    let mut memory = Memory::new(&crate::hands::tests::begin(dir.path()), notes);
+    let mut memory = IdentityPersister::new(&crate::hands::tests::begin(dir.path()), notes);
     memory.remember(7);
     memory.close(Duration::from_secs(30)).await;
     assert!(!dir.path().join("state").exists());
@@ -111,7 +111,7 @@ fn a_disk_that_fills_up_is_told_of_before_anything_has_to_be_kept() {
         memory.remember(5);
         let text = said(&mut reports).await;
         assert!(text.contains("can be written again"), "{text}");
-        assert_eq!(reports.recv().await, Some(Report::Mended(FindingKind::StateDirectory.into())));
+        assert_eq!(reports.recv().await, Some(TaskReport::Resolved(FindingKind::StateDirectory.into())));
         rustix::mount::mount_remount(&state, MountFlags::RDONLY, c"").unwrap();
         memory.remember(5);
         let text = said(&mut reports).await;
@@ -126,7 +126,7 @@ async fn a_disk_that_hangs_is_told_of_and_holds_nobody_up() {
     let state = dir.path().join("state");
     let (notes, mut reports) = unbounded_channel();
     let disk = hanging::Hanging::new(&state);
-    let mut memory = Memory::on(disk.clone(), &crate::hands::tests::begin(dir.path()), notes);
+    let mut memory = IdentityPersister::on(disk.clone(), &crate::hands::tests::begin(dir.path()), notes);
     memory.begin();
     while !disk.hangs() {
         tokio::task::yield_now().await;

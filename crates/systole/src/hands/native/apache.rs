@@ -7,12 +7,12 @@ mod layout;
 
 pub use layout::LayoutError;
 
-use crate::hands::agent::process::{Call, Turn};
-use crate::hands::agent::{Action, Failure, Started, State, readiness};
+use crate::hands::agent::process::{ProcessLock, ProgramCall};
+use crate::hands::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, readiness};
 use crate::hands::task::poll_until;
-use crate::machine::family::Kin;
+use crate::machine::family::ProcessStat;
 use crate::machine::listening;
-use layout::Layout;
+use layout::ApacheLayout;
 use rustix::process::{Pid, PidfdFlags, Resource, Signal};
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 
 /// The polling interval during a start. Debian's Apache is ready after about 20 ms.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The part of the stop timeout that is reserved for SIGKILL.
 const FOR_KILL: Duration = Duration::from_secs(2);
 /// The delay before retrying when monitoring cannot be set up.
@@ -34,24 +34,24 @@ const OPEN_FILES: u64 = 8192;
 
 /// One Apache instance.
 #[derive(Debug)]
-pub struct Apache {
+pub struct ApacheDriver {
     configuration: Option<String>,
-    layout: Mutex<Option<Arc<Layout>>>,
+    layout: Mutex<Option<Arc<ApacheLayout>>>,
     /// Whether SIGTERM was sent. Remaining processes are then about to exit, and do not count as running.
     stopping: AtomicBool,
 }
 
-impl From<LayoutError> for Failure {
-    fn from(error: LayoutError) -> Failure {
-        Failure::from(error.to_string())
+impl From<LayoutError> for ActionFailure {
+    fn from(error: LayoutError) -> ActionFailure {
+        ActionFailure::from(error.to_string())
     }
 }
 
-impl Apache {
+impl ApacheDriver {
     /// The first argument, if any, is the configuration file.
-    pub fn new(arguments: &[String]) -> Apache {
+    pub fn new(arguments: &[String]) -> ApacheDriver {
         let configuration = arguments.first().filter(|file| !file.is_empty()).cloned();
-        Apache { configuration, layout: Mutex::new(None), stopping: AtomicBool::new(false) }
+        ApacheDriver { configuration, layout: Mutex::new(None), stopping: AtomicBool::new(false) }
     }
 
     /// Reads the settings ahead of time: it takes a shell, and a takeover should not wait for one.
@@ -59,18 +59,18 @@ impl Apache {
         let _ = self.layout().await;
     }
 
-    async fn layout(&self) -> Result<Arc<Layout>, LayoutError> {
+    async fn layout(&self) -> Result<Arc<ApacheLayout>, LayoutError> {
         let mut known = self.layout.lock().await;
         if let Some(layout) = known.as_ref().filter(|layout| layout.is_current()) {
             return Ok(Arc::clone(layout));
         }
-        let new = Arc::new(Layout::read(self.configuration.as_deref()).await?);
+        let new = Arc::new(ApacheLayout::read(self.configuration.as_deref()).await?);
         Ok(Arc::clone(known.insert(new)))
     }
 
     /// Returns the current layout, or the cached one if the settings have become unreadable while Apache may be
     /// running.
-    async fn last_layout(&self) -> Result<Arc<Layout>, LayoutError> {
+    async fn last_layout(&self) -> Result<Arc<ApacheLayout>, LayoutError> {
         match self.layout().await {
             Err(why) => self.layout.lock().await.clone().ok_or(why),
             layout => layout,
@@ -81,7 +81,7 @@ impl Apache {
     ///
     /// # Errors
     /// Fails if Apache is not installed or its settings cannot be read.
-    pub async fn question(&self, deadline: Duration) -> Result<Call, LayoutError> {
+    pub async fn config_test(&self, deadline: Duration) -> Result<ProgramCall, LayoutError> {
         let mut call = self.layout().await?.call(deadline)?;
         call.arguments.push("-t".into());
         Ok(call)
@@ -117,13 +117,15 @@ impl Apache {
     }
 
     /// Reports running if the process in the pid file, or the one on Apache's port, is a live Apache.
-    pub async fn status(&self) -> State {
+    pub async fn status(&self) -> AgentStatus {
         match self.last_layout().await {
-            Err(_) if !layout::is_installed() => State::Stopped,
-            Err(error) => State::Unknown(error.to_string()),
-            Ok(layout) if main_process(&layout).is_none() => State::Stopped,
-            Ok(_) if self.stopping.load(Ordering::Relaxed) => State::Halfway("it is still shutting down".to_owned()),
-            Ok(_) => State::Running,
+            Err(_) if !layout::is_installed() => AgentStatus::Stopped,
+            Err(error) => AgentStatus::Unknown(error.to_string()),
+            Ok(layout) if main_process(&layout).is_none() => AgentStatus::Stopped,
+            Ok(_) if self.stopping.load(Ordering::Relaxed) => {
+                AgentStatus::Partial("it is still shutting down".to_owned())
+            }
+            Ok(_) => AgentStatus::Running,
         }
     }
 
@@ -131,26 +133,26 @@ impl Apache {
     ///
     /// # Errors
     /// Fails if Apache exits, or does not listen in time and is killed.
-    pub async fn start(&self, within: Duration, turn: &Turn) -> Result<Started, Failure> {
+    pub async fn start(&self, within: Duration, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
         let layout = self.layout().await?;
         if main_process(&layout).is_some() {
             if !self.stopping.load(Ordering::Relaxed) {
-                return Ok(Started::default());
+                return Ok(ActionOutput::default());
             }
             self.stop(within).await?;
         }
-        kill_remains(&layout);
+        kill_orphaned_workers(&layout);
         // If old workers survive, the start fails with "address in use".
-        poll_until(FOR_KILL, LOOK, || remains(&layout).is_empty()).await;
+        poll_until(FOR_KILL, POLL_INTERVAL, || orphaned_workers(&layout).is_empty()).await;
         let running = layout.call(within)?.run_until(turn, move |pid| is_ready(layout, pid)).await;
-        running.map(|()| Started::default()).map_err(|why| Failure::of(Action::Start, &why))
+        running.map(|()| ActionOutput::default()).map_err(|why| ActionFailure::of(AgentAction::Start, &why))
     }
 
     /// Sends SIGTERM to the main process, which stops its workers, and then SIGKILL to any that remain.
     ///
     /// # Errors
     /// Fails if a process survives SIGKILL.
-    pub async fn stop(&self, within: Duration) -> Result<Started, Failure> {
+    pub async fn stop(&self, within: Duration) -> Result<ActionOutput, ActionFailure> {
         let layout = self.last_layout().await?;
         if let Some((pid, handle)) = main_process(&layout) {
             self.stopping.store(true, Ordering::Relaxed);
@@ -163,8 +165,12 @@ impl Apache {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
         }
-        kill_remains(&layout);
-        if !poll_until(FOR_KILL, LOOK, || main_process(&layout).is_none() && remains(&layout).is_empty()).await {
+        kill_orphaned_workers(&layout);
+        if !poll_until(FOR_KILL, POLL_INTERVAL, || {
+            main_process(&layout).is_none() && orphaned_workers(&layout).is_empty()
+        })
+        .await
+        {
             return Err(format!(
                 "stop failed: processes of {} are still running after SIGKILL",
                 layout.program.display()
@@ -174,12 +180,12 @@ impl Apache {
         self.stopping.store(false, Ordering::Relaxed);
         // After KILL the file is stale. After TERM Apache removes it itself.
         let _ = std::fs::remove_file(&layout.pid_file);
-        Ok(Started::default())
+        Ok(ActionOutput::default())
     }
 }
 
 /// The number in the pid file, which may belong to another process by now.
-fn written_pid(layout: &Layout) -> Option<Pid> {
+fn written_pid(layout: &ApacheLayout) -> Option<Pid> {
     std::fs::read_to_string(&layout.pid_file).ok()?.trim().parse().ok().and_then(Pid::from_raw)
 }
 
@@ -198,7 +204,7 @@ fn is_dying(pid: i32) -> bool {
 
 /// Returns the main process. The pidfd is opened before the executable is checked, so that a reused pid is never
 /// signalled.
-fn main_process(layout: &Layout) -> Option<(Pid, OwnedFd)> {
+fn main_process(layout: &ApacheLayout) -> Option<(Pid, OwnedFd)> {
     let living = |pid: Pid| {
         let handle = rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok()?;
         is_apache(pid.as_raw_pid(), &layout.program).then_some((pid, handle))
@@ -208,27 +214,27 @@ fn main_process(layout: &Layout) -> Option<(Pid, OwnedFd)> {
 
 /// Finds an Apache on our port that was started with a different pid file. Only process group leaders count, because
 /// the workers of a killed Apache hold the port too.
-fn by_port(layout: &Layout) -> Option<Pid> {
+fn by_port(layout: &ApacheLayout) -> Option<Pid> {
     let at = layout.listen().filter(|at| listening::is_taken(*at))?;
     let sockets = listening::sockets(at);
-    let leads = |kin: &Kin| kin.group == kin.pid && is_apache(kin.pid, &layout.program);
-    let found = Kin::all().into_iter().filter(leads).find(|kin| listening::has(kin.pid, &sockets));
+    let leads = |kin: &ProcessStat| kin.group == kin.pid && is_apache(kin.pid, &layout.program);
+    let found = ProcessStat::all().into_iter().filter(leads).find(|kin| listening::has(kin.pid, &sockets));
     found.and_then(|kin| Pid::from_raw(kin.pid))
 }
 
 /// Children of a main process that was killed: they keep serving, and hold the port against a new start.
-fn remains(layout: &Layout) -> Vec<i32> {
+fn orphaned_workers(layout: &ApacheLayout) -> Vec<i32> {
     let Some(main) = written_pid(layout) else { return Vec::new() };
     if rustix::process::test_kill_process_group(main).is_err() {
         return Vec::new();
     }
-    let of_group = Kin::all().into_iter().filter(|kin| kin.group == main.as_raw_pid());
+    let of_group = ProcessStat::all().into_iter().filter(|kin| kin.group == main.as_raw_pid());
     of_group.map(|kin| kin.pid).filter(|pid| is_apache(*pid, &layout.program) || is_dying(*pid)).collect()
 }
 
-fn kill_remains(layout: &Layout) {
+fn kill_orphaned_workers(layout: &ApacheLayout) {
     if main_process(layout).is_none() {
-        for pid in remains(layout).into_iter().filter_map(Pid::from_raw) {
+        for pid in orphaned_workers(layout).into_iter().filter_map(Pid::from_raw) {
             let _ = rustix::process::kill_process(pid, Signal::KILL);
         }
     }
@@ -242,7 +248,7 @@ async fn ended(handle: OwnedFd, within: Duration) -> bool {
 
 /// Waits until Apache accepts connections. It writes its pid file after opening its sockets, so a matching pid rules
 /// out another program on the port.
-async fn is_ready(layout: Arc<Layout>, pid: i32) {
+async fn is_ready(layout: Arc<ApacheLayout>, pid: i32) {
     allow_open_files(pid);
     let listen = layout.listen();
     loop {
@@ -253,7 +259,7 @@ async fn is_ready(layout: Arc<Layout>, pid: i32) {
                 return;
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

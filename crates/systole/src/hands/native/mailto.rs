@@ -1,10 +1,10 @@
 //! The resource `MailTo::address[::subject]`, which sends a notification when its group starts or stops on this node.
 //! It runs in the background, and can neither delay nor fail the group.
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::hands::agent::process::ExitFailure;
-use crate::seldom::Window;
-use letter::{Address, Letter};
+use crate::seldom::SlidingWindow;
+use letter::{MailAddress, MailMessage};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ mod smtp;
 /// The timeout for submitting a mail.
 const LIMIT: Duration = Duration::from_secs(30);
 /// The rate limit per `WINDOW`. A failing group is retried every few seconds, which would flood the mailbox.
-const NOTICES: usize = 12;
+const NOTIFICATIONS_MAX: usize = 12;
 const WINDOW: Duration = Duration::from_secs(600);
 
 /// The local mail transports.
@@ -37,7 +37,7 @@ impl Default for Mailer {
 
 /// What happened to the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Occasion {
+pub enum MailOccasion {
     Started,
     Stopped,
 }
@@ -53,7 +53,7 @@ pub struct MailTo {
     /// Whether a missing mailer was logged, so that it is logged only once.
     warned: Arc<AtomicBool>,
     /// The times of recent notifications.
-    lately: Mutex<Window>,
+    lately: Mutex<SlidingWindow>,
 }
 
 /// Why a mail was not sent.
@@ -91,12 +91,13 @@ impl MailTo {
     }
 
     /// Sends the notification in the background, and passes errors to `tell`.
-    pub fn send(&self, occasion: Occasion, tell: impl Fn(Level, String) + Send + 'static) {
+    pub fn send(&self, occasion: MailOccasion, tell: impl Fn(LogLevel, String) + Send + 'static) {
         match self.count_one() {
-            ..NOTICES => {}
-            NOTICES => {
-                let why = format!("reached the limit of {NOTICES} notifications in 10 min; dropping further ones");
-                tell(Level::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
+            ..NOTIFICATIONS_MAX => {}
+            NOTIFICATIONS_MAX => {
+                let why =
+                    format!("reached the limit of {NOTIFICATIONS_MAX} notifications in 10 min; dropping further ones");
+                tell(LogLevel::Warn, format!("MailTo::{}: {why}", self.recipients.join(",")));
             }
             _ => return,
         }
@@ -105,13 +106,13 @@ impl MailTo {
         let (warned, to) = (Arc::clone(&self.warned), self.recipients.join(","));
         tokio::spawn(async move {
             let result = match message {
-                Ok(message) => tokio::time::timeout(LIMIT, hand_over(&mailer, message, recipients)).await,
+                Ok(message) => tokio::time::timeout(LIMIT, submit(&mailer, message, recipients)).await,
                 Err(error) => Ok(Err(error)),
             };
             match result.unwrap_or(Err(MailError::TooSlow)) {
                 Ok(()) => warned.store(false, Ordering::Relaxed),
                 Err(MailError::NoMailer(_)) if warned.swap(true, Ordering::Relaxed) => {}
-                Err(error) => tell(Level::Warn, format!("MailTo::{to}: notification not sent: {error}")),
+                Err(error) => tell(LogLevel::Warn, format!("MailTo::{to}: notification not sent: {error}")),
             }
         });
     }
@@ -120,14 +121,14 @@ impl MailTo {
     fn count_one(&self) -> usize {
         let (now, mut lately) = (Instant::now(), self.lately.lock().unwrap_or_else(PoisonError::into_inner));
         let count = lately.count(now, WINDOW) + 1;
-        lately.admit(now, (NOTICES + 1, WINDOW));
+        lately.admit(now, (NOTIFICATIONS_MAX + 1, WINDOW));
         count
     }
 
-    fn message(&self, occasion: Occasion) -> Result<Letter, MailError> {
+    fn message(&self, occasion: MailOccasion) -> Result<MailMessage, MailError> {
         let (words, body) = match occasion {
-            Occasion::Started => ("started", "was started"),
-            Occasion::Stopped => ("stopped", "was stopped, or is being moved to another node,"),
+            MailOccasion::Started => ("started", "was started"),
+            MailOccasion::Stopped => ("stopped", "was stopped, or is being moved to another node,"),
         };
         let subject = format!("{}: {words} on {}", self.subject, self.node);
         let body = format!("The resource group {} {body} on {}.\n", self.group, self.node);
@@ -147,14 +148,14 @@ pub async fn post(
     body: &str,
 ) -> Result<(), MailError> {
     let letter = letter(node, recipients, subject, body)?;
-    hand_over(mailer, letter, recipients.to_vec()).await
+    submit(mailer, letter, recipients.to_vec()).await
 }
 
 /// Checks that a mailer is available, without sending anything.
 ///
 /// # Errors
 /// Fails if there is neither sendmail nor an SMTP server.
-pub async fn is_there(mailer: &Mailer) -> Result<(), MailError> {
+pub async fn check_available(mailer: &Mailer) -> Result<(), MailError> {
     let (host, port) = &mailer.smtp;
     if mailer.sendmail.exists() || tokio::net::TcpStream::connect((host.as_str(), *port)).await.is_ok() {
         return Ok(());
@@ -162,19 +163,19 @@ pub async fn is_there(mailer: &Mailer) -> Result<(), MailError> {
     Err(MailError::NoMailer(mailer.clone()))
 }
 
-fn letter(node: &str, recipients: &[String], subject: &str, body: &str) -> Result<Letter, MailError> {
+fn letter(node: &str, recipients: &[String], subject: &str, body: &str) -> Result<MailMessage, MailError> {
     let from = address(&format!("root@{node}")).or_else(|_| address("root"))?;
     let to = recipients.iter().map(|recipient| address(recipient)).collect::<Result<_, _>>()?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or_default();
-    Ok(Letter::new(&format!("Systole on {node}"), from, to, subject, body, now))
+    Ok(MailMessage::new(&format!("Systole on {node}"), from, to, subject, body, now))
 }
 
-fn address(word: &str) -> Result<Address, MailError> {
-    Address::parse(word).ok_or_else(|| MailError::InvalidAddress(word.to_owned()))
+fn address(word: &str) -> Result<MailAddress, MailError> {
+    MailAddress::parse(word).ok_or_else(|| MailError::InvalidAddress(word.to_owned()))
 }
 
-async fn hand_over(mailer: &Mailer, letter: Letter, recipients: Vec<String>) -> Result<(), MailError> {
+async fn submit(mailer: &Mailer, letter: MailMessage, recipients: Vec<String>) -> Result<(), MailError> {
     if mailer.sendmail.exists() {
         return sendmail::send(&letter, &mailer.sendmail, &recipients).await;
     }

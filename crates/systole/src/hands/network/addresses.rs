@@ -5,31 +5,31 @@ pub mod queue;
 mod source_routes;
 mod writer;
 
-use super::drift::Want;
+use super::drift::DesiredPresence;
 use super::error::NetworkError;
 use super::kernel;
-use super::ledger::{Fight, Ledger};
-use super::reporter::Reporter;
-use super::snapshot::Snapshot;
+use super::ledger::{Interference, InterferenceCounts};
+use super::reporter::NetworkReporter;
+use super::snapshot::NetworkSnapshot;
 use super::wire::announcers::Announcers;
-use crate::bridge::Level;
-use leases::Leases;
+use crate::bridge::LogLevel;
+use leases::AddressLeases;
 use source_routes::SourceRoutes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use systole_config::address::AddressSpec;
-use systole_sys::netlink::{Address, FOREVER};
-use writer::Writer;
+use systole_sys::netlink::{FOREVER, InterfaceAddress};
+use writer::AddressWriter;
 
 /// The service addresses that this node is responsible for.
 #[derive(Debug)]
-pub struct Addresses {
-    pub leases: Leases,
+pub struct HeldAddresses {
+    pub leases: AddressLeases,
     pub source_routes: SourceRoutes,
-    pub(super) held: BTreeMap<IpAddr, Held>,
-    pub(super) writer: Writer,
-    pub(super) ledger: Ledger,
-    pub(super) reporter: Reporter,
+    pub(super) held: BTreeMap<IpAddr, HeldAddress>,
+    pub(super) writer: AddressWriter,
+    pub(super) ledger: InterferenceCounts,
+    pub(super) reporter: NetworkReporter,
     announcers: Announcers,
     /// The error of the last renewal, so that it is logged once.
     refused: Option<NetworkError>,
@@ -37,25 +37,25 @@ pub struct Addresses {
 
 /// One held service address.
 #[derive(Debug)]
-pub struct Held {
+pub struct HeldAddress {
     pub spec: AddressSpec,
     /// The address as configured on its interface. Initially unknown for an adopted address.
-    pub place: Option<Address>,
+    pub place: Option<InterfaceAddress>,
     /// Whether repairs are suspended because another program keeps removing the address. Renewals are suspended too,
     /// because they would add it again.
     pub paused: bool,
     announced: u32,
 }
 
-impl Addresses {
+impl HeldAddresses {
     /// Starts without addresses. With `lifetime_s`, addresses expire unless renewed.
-    pub fn new(lifetime_s: Option<u32>, reporter: &Reporter) -> Addresses {
-        Addresses {
-            leases: Leases::new(lifetime_s),
+    pub fn new(lifetime_s: Option<u32>, reporter: &NetworkReporter) -> HeldAddresses {
+        HeldAddresses {
+            leases: AddressLeases::new(lifetime_s),
             source_routes: SourceRoutes::new(reporter.clone()),
             held: BTreeMap::new(),
-            writer: Writer::new(reporter.clone()),
-            ledger: Ledger::default(),
+            writer: AddressWriter::new(reporter.clone()),
+            ledger: InterferenceCounts::default(),
             reporter: reporter.clone(),
             announcers: Announcers::default(),
             refused: None,
@@ -71,14 +71,14 @@ impl Addresses {
         }
     }
 
-    fn hold(&mut self, spec: &AddressSpec, place: Option<Address>) {
-        self.held.insert(spec.ip, Held { spec: spec.clone(), place, paused: false, announced: 0 });
-        self.ledger.forget(Fight::Removed(spec.ip));
-        self.ledger.forget(Fight::Duplicate(spec.ip));
+    fn hold(&mut self, spec: &AddressSpec, place: Option<InterfaceAddress>) {
+        self.held.insert(spec.ip, HeldAddress { spec: spec.clone(), place, paused: false, announced: 0 });
+        self.ledger.forget(Interference::Removed(spec.ip));
+        self.ledger.forget(Interference::Duplicate(spec.ip));
     }
 
     /// Adopts addresses from an earlier incarnation without announcing them. Expiring addresses are not restored before
-    /// [`Addresses::renew`].
+    /// [`HeldAddresses::renew`].
     pub fn adopt(&mut self, specs: &[AddressSpec]) {
         for spec in specs {
             if !self.held.contains_key(&spec.ip) {
@@ -90,14 +90,14 @@ impl Addresses {
 
     pub(super) fn release(&mut self, specs: &[AddressSpec]) -> Result<(), NetworkError> {
         let ips: BTreeSet<IpAddr> = specs.iter().map(|spec| spec.ip).collect();
-        let taken: Vec<Held> = ips.iter().filter_map(|ip| self.held.remove(ip)).collect();
+        let taken: Vec<HeldAddress> = ips.iter().filter_map(|ip| self.held.remove(ip)).collect();
         ips.iter().for_each(|ip| self.leases.end(*ip));
         self.writer.forget(&ips);
         self.source_routes.forget_removed(&ips);
         let snapshot = kernel::snapshot()?;
         let mut places = snapshot.find_all(specs);
         // The interface may have been renamed since the address was taken.
-        places.extend(taken.into_iter().filter_map(|Held { spec, place, .. }| {
+        places.extend(taken.into_iter().filter_map(|HeldAddress { spec, place, .. }| {
             let place = place.filter(|place| snapshot.find(&spec).all(|on| on.index != place.index))?;
             snapshot.with_ip(place.ip).any(|on| on.index == place.index).then_some(place)
         }));
@@ -125,7 +125,7 @@ impl Addresses {
         if refused != self.refused
             && let Some(error) = &refused
         {
-            self.reporter.log(Level::Error, error.to_string());
+            self.reporter.log(LogLevel::Error, error.to_string());
         }
         self.refused = refused;
     }
@@ -171,13 +171,17 @@ impl Addresses {
     ) -> Result<(), NetworkError> {
         let snapshot = kernel::recent()?;
         let mut places = snapshot.find_all(specs);
-        places.retain(|place| chosen(place.index) && self.leases.runs(place.ip));
+        places.retain(|place| chosen(place.index) && self.leases.is_valid(place.ip));
         self.announce_at(&places, &snapshot)
     }
 
-    pub(super) fn announce_at(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), NetworkError> {
+    pub(super) fn announce_at(
+        &mut self,
+        places: &[InterfaceAddress],
+        snapshot: &NetworkSnapshot,
+    ) -> Result<(), NetworkError> {
         let mut count = |ip| {
-            let Some(Held { announced, .. }) = self.held.get_mut(&ip) else { return (ip, 0) };
+            let Some(HeldAddress { announced, .. }) = self.held.get_mut(&ip) else { return (ip, 0) };
             (ip, std::mem::replace(announced, announced.wrapping_add(1)))
         };
         let ips_on = |index| places.iter().filter(|place| place.index == index).map(|place| count(place.ip)).collect();
@@ -185,25 +189,29 @@ impl Addresses {
     }
 
     /// Adds the addresses, with the shortest remaining lease as their lifetime.
-    pub(super) fn add(&mut self, places: &[Address]) -> Result<(), NetworkError> {
+    pub(super) fn add(&mut self, places: &[InterfaceAddress]) -> Result<(), NetworkError> {
         let shortest_s = places.iter().filter_map(|place| self.leases.left_s(place.ip)).min();
         self.writer.add(places, shortest_s.map(|seconds| seconds.max(1)))
     }
 
     /// Removes and re-adds the addresses. That is the only way to end duplicate address detection, or to turn a primary
     /// address into a secondary one.
-    pub(super) fn add_again(&mut self, places: &[Address], snapshot: &Snapshot) -> Result<(), NetworkError> {
+    pub(super) fn add_again(
+        &mut self,
+        places: &[InterfaceAddress],
+        snapshot: &NetworkSnapshot,
+    ) -> Result<(), NetworkError> {
         self.writer.remove(places)?;
         self.add(places)?;
         self.announce_at(places, snapshot)
     }
 
     /// Returns the interface and prefix of each held address in `ips`. An adopted address is looked up once.
-    pub(super) fn places(&mut self, ips: &[IpAddr]) -> Result<Vec<Address>, NetworkError> {
+    pub(super) fn places(&mut self, ips: &[IpAddr]) -> Result<Vec<InterfaceAddress>, NetworkError> {
         if ips.iter().any(|ip| self.held.get(ip).is_some_and(|held| held.place.is_none())) {
             let snapshot = kernel::snapshot()?;
             for ip in ips {
-                if let Some(Held { spec, place: place @ None, .. }) = self.held.get_mut(ip) {
+                if let Some(HeldAddress { spec, place: place @ None, .. }) = self.held.get_mut(ip) {
                     *place = snapshot.place(spec).ok();
                 }
             }
@@ -215,7 +223,9 @@ impl Addresses {
         self.held.values().map(|held| &held.spec)
     }
 
-    pub(super) fn wanted(&self) -> impl Iterator<Item = (&AddressSpec, Want)> {
-        self.specs().map(|spec| (spec, if self.leases.may_add(spec.ip) { Want::Here } else { Want::Lapsed }))
+    pub(super) fn wanted(&self) -> impl Iterator<Item = (&AddressSpec, DesiredPresence)> {
+        self.specs().map(|spec| {
+            (spec, if self.leases.may_add(spec.ip) { DesiredPresence::Here } else { DesiredPresence::Lapsed })
+        })
     }
 }

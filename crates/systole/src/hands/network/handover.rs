@@ -8,44 +8,44 @@ mod flows;
 mod rules;
 
 pub use error::HandoverError;
-pub use filter::Filter;
+pub use filter::PacketFilter;
 pub use rules::possible;
 
 use super::kernel;
-use super::probe::{Probed, Probes};
-use crate::hands::agent::process::Turn;
+use super::probe::{AddressProbeResult, AddressProber};
+use crate::hands::agent::process::ProcessLock;
 use crate::hands::task::{Locked, Task};
-use crate::timer::Timer;
-use rules::{FORWARDS, Side};
+use crate::timer::FixedTimer;
+use rules::{FORWARDS, HandoverInterface};
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
 use systole_core::{GroupId, NodeName};
 use tokio::task::JoinHandle;
 
 /// The duration of the ARP probe for the peer, which replies immediately.
-const PROBE: Timer = Timer::new("handover-probe", Duration::from_millis(30));
+const PROBE: FixedTimer = FixedTimer::new("handover-probe", Duration::from_millis(30));
 /// The minimum draining time, because a neighbour may have missed the new active node's first announcements.
 const DRAINS: Duration = Duration::from_secs(10);
 /// The intervals for polling open connections: normally, and while a stop is waiting.
-const LOOK: Duration = Duration::from_secs(1);
-const LOOK_SOON: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Connection draining and forwarding for one group.
 #[derive(Debug, Clone)]
 pub struct Handover {
     name: String,
-    probes: Probes,
-    filter: Filter,
-    state: Locked<State>,
+    probes: AddressProber,
+    filter: PacketFilter,
+    state: Locked<HandoverState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct HandoverState {
     /// The interfaces on which our rules may be installed.
-    sides: Vec<Side>,
+    sides: Vec<HandoverInterface>,
     /// The sequence number of the newest table. `turn` is the lock of the `nft` run that created it.
     number: u32,
-    turn: Turn,
+    turn: ProcessLock,
     draining_since: Option<Instant>,
     stand_ins: Vec<Task>,
     ending: Option<Task>,
@@ -55,15 +55,16 @@ struct State {
 
 impl Handover {
     /// Creates the idle state for a group.
-    pub fn new(group: GroupId, probes: Probes, filter: Filter) -> Handover {
+    pub fn new(group: GroupId, probes: AddressProber, filter: PacketFilter) -> Handover {
         Handover { name: format!("{}{:08x}", filter::PREFIX, group.0), probes, filter, state: Locked::default() }
     }
 
     /// Starts draining before the addresses are released to `to`. On failure, calls `warn` and lets the switchover
     /// proceed without draining.
-    pub async fn give(&self, specs: &[AddressSpec], to: &NodeName, warn: impl Fn(String)) {
+    pub async fn begin_draining(&self, specs: &[AddressSpec], to: &NodeName, warn: impl Fn(String)) {
         let given = async {
-            let mut sides = Side::all(kernel::snapshot().and_then(|now| now.segments(&now.find_all(specs)))?)?;
+            let mut sides =
+                HandoverInterface::all(kernel::snapshot().and_then(|now| now.segments(&now.find_all(specs)))?)?;
             if sides.is_empty() {
                 return Ok::<(), HandoverError>(());
             }
@@ -81,15 +82,16 @@ impl Handover {
     }
 
     /// Starts forwarding to `from`, before adding the addresses that it has just released.
-    pub async fn take(&self, specs: &[AddressSpec], from: &NodeName, warn: impl Fn(String)) {
+    pub async fn begin_forwarding(&self, specs: &[AddressSpec], from: &NodeName, warn: impl Fn(String)) {
         let taken = async {
-            let mut sides = Side::all(kernel::snapshot().and_then(|now| now.segments(&now.place_all(specs)?))?)?;
+            let mut sides =
+                HandoverInterface::all(kernel::snapshot().and_then(|now| now.segments(&now.place_all(specs)?))?)?;
             for side in &mut sides {
                 let here: Vec<AddressSpec> = specs.iter().filter(|spec| side.ips.contains(&spec.ip)).cloned().collect();
                 match self.probes.probe(&here, PROBE.get()).await {
-                    Probed::Held(holder) => side.other = Some(holder.mac),
-                    Probed::Silent => return Err(HandoverError::PeerNotDraining(from.clone())),
-                    Probed::Useless(error) => return Err(HandoverError::Probe(error)),
+                    AddressProbeResult::Held(holder) => side.other = Some(holder.mac),
+                    AddressProbeResult::Silent => return Err(HandoverError::PeerNotDraining(from.clone())),
+                    AddressProbeResult::Inconclusive(error) => return Err(HandoverError::Probe(error)),
                 }
             }
             if sides.is_empty() { Ok(()) } else { self.set_rules(&sides, false).await }
@@ -102,7 +104,7 @@ impl Handover {
 
     /// Removes rules that would interfere with a failover to this node, without running `nft`. Forwarding continues if
     /// the addresses are already `held`.
-    pub fn make_way(&self, held: bool) {
+    pub fn clear_for_failover(&self, held: bool) {
         if !held || self.draining_for().is_some() {
             self.remove_rules();
         }
@@ -124,11 +126,12 @@ impl Handover {
     pub async fn drained(&self, specs: &[AddressSpec]) {
         let mut taken = false;
         while let Some(draining) = self.draining_for().filter(|draining| *draining < FORWARDS) {
-            taken |= draining > DRAINS || matches!(self.probes.probe(specs, PROBE.get()).await, Probed::Held(_));
+            taken |=
+                draining > DRAINS || matches!(self.probes.probe(specs, PROBE.get()).await, AddressProbeResult::Held(_));
             if taken && !self.has_connections().await {
                 break;
             }
-            tokio::time::sleep(LOOK_SOON).await;
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
         }
         self.stop_draining();
         if let Some(removed) = self.remove_rules() {
@@ -144,7 +147,7 @@ impl Handover {
     }
 
     /// Replaces the rules of the last move.
-    async fn set_rules(&self, sides: &[Side], gives: bool) -> Result<(), HandoverError> {
+    async fn set_rules(&self, sides: &[HandoverInterface], gives: bool) -> Result<(), HandoverError> {
         let (number, had_rules) = {
             let mut state = self.state.lock();
             (state.ending, state.number) = (None, state.number.wrapping_add(1));
@@ -172,7 +175,7 @@ impl Handover {
     }
 
     async fn run(&self, text: &str, done: impl Fn() -> bool) -> Result<(), HandoverError> {
-        let turn = Turn::default();
+        let turn = ProcessLock::default();
         self.state.lock().turn = turn.clone();
         rules::set(text, &turn, done).await
     }
@@ -210,8 +213,8 @@ impl Handover {
     fn end_later(&self) {
         let (this, since) = (self.clone(), Instant::now());
         let ending = async move {
-            while since.elapsed() < FORWARDS + LOOK {
-                tokio::time::sleep(LOOK).await;
+            while since.elapsed() < FORWARDS + POLL_INTERVAL {
+                tokio::time::sleep(POLL_INTERVAL).await;
                 if this.draining_for().is_some() && since.elapsed() > DRAINS && !this.has_connections().await {
                     break;
                 }
@@ -230,7 +233,7 @@ impl Handover {
         format!("{}_{number:08x}", self.name)
     }
 
-    async fn flows(&self) -> Result<Vec<flows::Flow>, HandoverError> {
+    async fn flows(&self) -> Result<Vec<flows::TcpFlow>, HandoverError> {
         let ips = self.state.lock().sides.iter().flat_map(|side| side.ips.clone()).collect();
         flows::to(ips).await
     }

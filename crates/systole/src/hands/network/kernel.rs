@@ -1,14 +1,14 @@
 //! The shared netlink socket for reading and changing interfaces, addresses and routes.
 
 use super::error::NetworkError;
-use super::snapshot::Snapshot;
+use super::snapshot::NetworkSnapshot;
 use std::cell::Cell;
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
-use systole_sys::netlink::{Netlink, Way};
+use systole_sys::netlink::{Netlink, NextHop};
 
 /// For this long, [`recent`] may miss what another program has changed.
 const RECENT: Duration = Duration::from_millis(50);
@@ -16,7 +16,7 @@ const RECENT: Duration = Duration::from_millis(50);
 // A network namespace belongs to a thread, and all tasks of hands run on one.
 thread_local! {
     static NETLINK: Cell<Option<Netlink>> = const { Cell::new(None) };
-    static CACHE: Cell<Option<(Instant, Arc<Snapshot>)>> = const { Cell::new(None) };
+    static CACHE: Cell<Option<(Instant, Arc<NetworkSnapshot>)>> = const { Cell::new(None) };
 }
 
 pub(super) fn netlink<T>(request: impl FnOnce(&mut Netlink) -> io::Result<T>) -> Result<T, NetworkError> {
@@ -28,8 +28,8 @@ pub(super) fn netlink<T>(request: impl FnOnce(&mut Netlink) -> io::Result<T>) ->
 }
 
 /// Interfaces and addresses at this moment.
-pub fn snapshot() -> Result<Snapshot, NetworkError> {
-    netlink(|netlink| Ok(Snapshot::new(netlink.interfaces()?, netlink.addresses()?))).map_err(|why| {
+pub fn snapshot() -> Result<NetworkSnapshot, NetworkError> {
+    netlink(|netlink| Ok(NetworkSnapshot::new(netlink.interfaces()?, netlink.addresses()?))).map_err(|why| {
         // Close the socket: the rest of a broken response would corrupt later requests.
         NETLINK.take();
         NetworkError::Snapshot(Box::new(why))
@@ -37,7 +37,7 @@ pub fn snapshot() -> Result<Snapshot, NetworkError> {
 }
 
 /// Returns a cached snapshot. Otherwise hundreds of groups would each dump all addresses at the same time.
-pub fn recent() -> Result<Arc<Snapshot>, NetworkError> {
+pub fn recent() -> Result<Arc<NetworkSnapshot>, NetworkError> {
     let (taken, snapshot) = match CACHE.take().filter(|(taken, _)| taken.elapsed() < RECENT) {
         Some(cached) => cached,
         None => snapshot().map(|snapshot| (Instant::now(), Arc::new(snapshot)))?,
@@ -68,12 +68,12 @@ pub(super) fn interface_name(index: u32) -> String {
 }
 
 /// Formats a route as arguments for `ip route add`.
-pub(super) fn spell_route(to: &str, way: Way) -> String {
+pub(super) fn format_route(to: &str, way: NextHop) -> String {
     let (index, via) = match way {
-        Way::Here => return to.to_owned(),
-        Way::Neighbour { index } => (index, String::new()),
-        Way::Router { index, router: router @ IpAddr::V4(_) } => (index, format!(" via {router}")),
-        Way::Router { index, router } => (index, format!(" via inet6 {router}")),
+        NextHop::Here => return to.to_owned(),
+        NextHop::Neighbour { index } => (index, String::new()),
+        NextHop::Router { index, router: router @ IpAddr::V4(_) } => (index, format!(" via {router}")),
+        NextHop::Router { index, router } => (index, format!(" via inet6 {router}")),
     };
     format!("{to}{via} dev {}", interface_name(index))
 }

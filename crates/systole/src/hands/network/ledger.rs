@@ -1,7 +1,7 @@
 //! Counts how often other programs interfere with addresses and routes, so that Systole does not repair them endlessly.
 
 use super::snapshot::Subnet;
-use crate::seldom::Window;
+use crate::seldom::SlidingWindow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use systole_core::GroupId;
 
 /// A kind of interference by another program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fight {
+pub enum Interference {
     /// A held address was removed. Above the limit, repairs pause for one window.
     Removed(IpAddr),
     /// A held address was re-added and failed duplicate address detection. Above the limit, it is left unusable.
@@ -23,46 +23,46 @@ pub enum Fight {
     Stray(GroupId),
 }
 
-impl Fight {
+impl Interference {
     /// How many times are tolerated, and within which window.
     pub fn limit(self) -> (usize, Duration) {
         match self {
-            Fight::Removed(_) => (3, Duration::from_secs(10)),
-            Fight::Duplicate(_) => (1, Duration::from_mins(10)),
-            Fight::Route(_) => (1, Duration::from_secs(1)),
-            Fight::Repaired(_) => (5, Duration::from_mins(10)),
-            Fight::Stray(_) => (3, Duration::from_mins(10)),
+            Interference::Removed(_) => (3, Duration::from_secs(10)),
+            Interference::Duplicate(_) => (1, Duration::from_mins(10)),
+            Interference::Route(_) => (1, Duration::from_secs(1)),
+            Interference::Repaired(_) => (5, Duration::from_mins(10)),
+            Interference::Stray(_) => (3, Duration::from_mins(10)),
         }
     }
 }
 
 /// Recent interference, by kind and subject.
 #[derive(Debug, Default)]
-pub struct Ledger {
-    fights: BTreeMap<Fight, Window>,
+pub struct InterferenceCounts {
+    fights: BTreeMap<Interference, SlidingWindow>,
     /// How often each address, or its route, was put back since the last audit.
     pub repairs: BTreeMap<IpAddr, usize>,
 }
 
-impl Ledger {
+impl InterferenceCounts {
     /// Records one occurrence, and returns whether the limit is exceeded.
-    pub fn record(&mut self, fight: Fight, now: Instant) -> bool {
+    pub fn record(&mut self, fight: Interference, now: Instant) -> bool {
         self.fights.entry(fight).or_default().add(now);
-        self.is_lost(fight, now)
+        self.exceeds_limit(fight, now)
     }
 
     /// Whether the limit is currently exceeded.
-    pub fn is_lost(&mut self, fight: Fight, now: Instant) -> bool {
+    pub fn exceeds_limit(&mut self, fight: Interference, now: Instant) -> bool {
         self.count(fight, now) > fight.limit().0
     }
 
     /// Returns the number of occurrences within the window.
-    pub fn count(&mut self, fight: Fight, now: Instant) -> usize {
+    pub fn count(&mut self, fight: Interference, now: Instant) -> usize {
         self.fights.get_mut(&fight).map_or(0, |window| window.count(now, fight.limit().1))
     }
 
     /// Resets a count.
-    pub fn forget(&mut self, fight: Fight) {
+    pub fn forget(&mut self, fight: Interference) {
         self.fights.remove(&fight);
     }
 

@@ -4,18 +4,18 @@
 mod claims;
 mod reachability;
 
-use super::addresses::Addresses;
+use super::addresses::HeldAddresses;
 use super::error::NetworkError;
 use super::kernel;
-use super::snapshot::{Segment, Snapshot};
-use super::sockets::Arrivals;
-use super::wire::asker::{Asker, Sent};
-use super::wire::pace::Need;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
+use super::sockets::ReadReadiness;
+use super::wire::asker::{ArpSocket, ProbeSent};
+use super::wire::pace::ProbePriority;
 use crate::hands::task::{Locked, Task};
 use crate::hands::tick;
-use crate::hands::work::{Report, Source};
-use crate::protocol::{Detail, Finding, FindingKind};
-use claims::Claims;
+use crate::hands::work::{FindingSource, TaskReport};
+use crate::protocol::{Finding, FindingDetail, FindingKind};
+use claims::ConflictTracker;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,23 +30,23 @@ const ASK_ALL: Duration = Duration::from_secs(60);
 const ASK_CLAIMED: Duration = Duration::from_secs(10);
 
 /// Detects and reports conflicts until the task is dropped.
-pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
-    let claims = Locked::<Claims>::default();
+pub async fn watch(addresses: Locked<HeldAddresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
+    let claims = Locked::<ConflictTracker>::default();
     let _pings = Task::spawn(reachability::watch(addresses.clone(), claims.clone(), ping_nodes));
-    let mut rivals = Rivals { services, ..Rivals::default() };
+    let mut rivals = ConflictDetector { services, ..ConflictDetector::default() };
     loop {
         rivals.each_second(&addresses.lock(), &mut claims.lock());
         let mut tick = std::pin::pin!(tick::next());
         loop {
             let arrived = std::future::poll_fn(|context| {
-                if rivals.ears.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
+                if rivals.listeners.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
                     Poll::Ready(())
                 } else {
                     Poll::Pending
                 }
             });
             tokio::select! {
-                () = arrived => rivals.ears.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
+                () = arrived => rivals.listeners.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
                 () = &mut tick => break,
             }
             // Yield, so that a flood of frames cannot starve other tasks.
@@ -56,53 +56,62 @@ pub async fn watch(addresses: Locked<Addresses>, services: Arc<BTreeSet<IpAddr>>
 }
 
 #[derive(Default)]
-struct Rivals {
+struct ConflictDetector {
     services: Arc<BTreeSet<IpAddr>>,
-    ears: Vec<Ear>,
+    listeners: Vec<ConflictListener>,
     /// The addresses for which the listeners were opened.
     held: Vec<IpAddr>,
     seconds: u32,
     /// Whether a failure to open a listener has been reported.
-    deaf: bool,
+    failure_reported: bool,
     /// Whether the last report listed any conflict.
     any_reported: bool,
 }
 
-impl Rivals {
-    fn each_second(&mut self, addresses: &Addresses, claims: &mut Claims) {
+impl ConflictDetector {
+    fn each_second(&mut self, addresses: &HeldAddresses, claims: &mut ConflictTracker) {
         let (reporter, now) = (&addresses.reporter, tick::now());
         self.seconds = self.seconds.wrapping_add(1);
         if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
             self.held = addresses.held.keys().copied().collect();
-            let fitted = self.fit_ears(addresses);
+            let fitted = self.update_listeners(addresses);
             if let Err(why) = &fitted {
                 let text = format!("cannot detect address conflicts: {why}");
-                reporter.send(Report::Found(Finding::new(FindingKind::ConflictDetection, text)));
-            } else if self.deaf {
-                reporter.send(Report::Mended(FindingKind::ConflictDetection.into()));
+                reporter.send(TaskReport::Found(Finding::new(FindingKind::ConflictDetection, text)));
+            } else if self.failure_reported {
+                reporter.send(TaskReport::Resolved(FindingKind::ConflictDetection.into()));
             }
-            self.deaf = fitted.is_err();
+            self.failure_reported = fitted.is_err();
         }
         claims.retain(|ip| addresses.held.contains_key(ip));
-        self.ears.iter_mut().for_each(|ear| ear.ask(claims, now));
-        claims.settle(now, kernel::interface_name).into_iter().for_each(|event| reporter.send(Report::Told(event)));
-        let rivals = claims.rivals(now);
+        self.listeners.iter_mut().for_each(|ear| ear.ask(claims, now));
+        claims
+            .reconcile(now, kernel::interface_name)
+            .into_iter()
+            .for_each(|event| reporter.send(TaskReport::Event(event)));
+        let rivals = claims.conflicts(now);
         if std::mem::replace(&mut self.any_reported, !rivals.is_empty()) || self.any_reported {
-            reporter.send(Report::Listed(Source::Rivals, rivals.into_iter().map(Detail::Rival).collect()));
+            reporter.send(TaskReport::Listed(
+                FindingSource::AddressConflicts,
+                rivals.into_iter().map(FindingDetail::AddressConflict).collect(),
+            ));
         }
     }
 
     /// Opens a listener for each segment with held addresses. An error on one leaves the others open.
-    fn fit_ears(&mut self, addresses: &Addresses) -> Result<(), NetworkError> {
-        let snapshot = if self.held.is_empty() { Snapshot::default() } else { kernel::snapshot()? };
+    fn update_listeners(&mut self, addresses: &HeldAddresses) -> Result<(), NetworkError> {
+        let snapshot = if self.held.is_empty() { NetworkSnapshot::default() } else { kernel::snapshot()? };
         let segments = snapshot.segments(&snapshot.find_all(addresses.specs()))?;
         let is_service = |ip: &IpAddr| self.services.contains(ip) || addresses.held.contains_key(ip);
-        let (mut before, mut fitted) = (std::mem::take(&mut self.ears), Ok(()));
+        let (mut before, mut fitted) = (std::mem::take(&mut self.listeners), Ok(()));
         for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
             let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
             same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
-            match same.map_or_else(|| Asker::open(&snapshot, segment.clone(), is_service).and_then(Ear::new), Ok) {
-                Ok(ear) => self.ears.push(ear),
+            match same.map_or_else(
+                || ArpSocket::open(&snapshot, segment.clone(), is_service).and_then(ConflictListener::new),
+                Ok,
+            ) {
+                Ok(ear) => self.listeners.push(ear),
                 Err(error) => fitted = Err(NetworkError::packet_socket(&segment.interface.name, error)),
             }
         }
@@ -111,30 +120,36 @@ impl Rivals {
 }
 
 /// Listens for claims on the held addresses of one segment.
-struct Ear {
-    arrivals: Arrivals,
-    asker: Asker,
+struct ConflictListener {
+    arrivals: ReadReadiness,
+    asker: ArpSocket,
     /// Addresses that are waiting to be probed.
     due: VecDeque<IpAddr>,
     asked_all: Option<Instant>,
     asked_claimed: Option<Instant>,
 }
 
-impl Ear {
-    fn new(asker: Asker) -> std::io::Result<Ear> {
-        asker.hear_only(&[])?;
-        Ok(Ear { arrivals: asker.arrivals()?, asker, due: VecDeque::new(), asked_all: None, asked_claimed: None })
+impl ConflictListener {
+    fn new(asker: ArpSocket) -> std::io::Result<ConflictListener> {
+        asker.receive_only(&[])?;
+        Ok(ConflictListener {
+            arrivals: asker.arrivals()?,
+            asker,
+            due: VecDeque::new(),
+            asked_all: None,
+            asked_claimed: None,
+        })
     }
 
-    fn fits(&self, Segment { interface, ips, .. }: &Segment) -> bool {
+    fn fits(&self, AddressSegment { interface, ips, .. }: &AddressSegment) -> bool {
         let own = &self.asker.segment;
         (own.interface.index, own.interface.mac, &own.ips) == (interface.index, interface.mac, ips)
     }
 
-    fn listen(&mut self, addresses: &mut Addresses, claims: &mut Claims) {
+    fn listen(&mut self, addresses: &mut HeldAddresses, claims: &mut ConflictTracker) {
         let (index, now) = (self.asker.segment.interface.index, tick::now());
         for heard in self.asker.claims() {
-            let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.runs(heard.ip);
+            let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.is_valid(heard.ip);
             if self.asker.decoys.contains(&heard.ip) {
                 claims.suspects.record(heard.mac, heard.ip, now);
             } else if is_ours && claims.record(heard.ip, heard.mac, index, now) {
@@ -144,7 +159,7 @@ impl Ear {
     }
 
     /// Sends the due probes, as far as the rate limit allows.
-    fn ask(&mut self, claims: &Claims, now: Instant) {
+    fn ask(&mut self, claims: &ConflictTracker, now: Instant) {
         let (ips, decoys) = (&self.asker.segment.ips, &self.asker.decoys);
         let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);
         if self.due.is_empty() && passed(self.asked_all, ASK_ALL) {
@@ -161,7 +176,11 @@ impl Ear {
             self.due.retain(|due| *due != ip);
             self.due.push_front(ip);
         }
-        while self.due.pop_front_if(|ip| self.asker.ask(*ip, Need::Normal) != Ok(Sent::Withheld)).is_some() {}
+        while self
+            .due
+            .pop_front_if(|ip| self.asker.request(*ip, ProbePriority::Normal) != Ok(ProbeSent::RateLimited))
+            .is_some()
+        {}
     }
 }
 

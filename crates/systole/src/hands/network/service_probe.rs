@@ -1,9 +1,9 @@
 //! Probes one service address from the standby: its ports by TCP SYN, and the address by ARP if no port answers.
 
 use super::kernel;
-use super::snapshot::{Segment, Snapshot};
-use super::wire::asker::{Asker, Sent};
-use super::wire::pace::Need;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
+use super::wire::asker::{ArpSocket, ProbeSent};
+use super::wire::pace::ProbePriority;
 use crate::media::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
-use systole_core::readiness::service::{Response, Results, Target};
+use systole_core::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 use systole_sys::syn::{PortState, SynProbe};
 use tokio::time::sleep;
 
@@ -23,8 +23,8 @@ const NEIGHBOURS: usize = 2;
 /// A probe of one service address, with the interface and source address to use.
 #[derive(Debug)]
 pub struct ServiceProbe {
-    snapshot: Arc<Snapshot>,
-    segment: Segment,
+    snapshot: Arc<NetworkSnapshot>,
+    segment: AddressSegment,
     source: IpAddr,
     services: Arc<BTreeSet<IpAddr>>,
 }
@@ -59,32 +59,36 @@ impl ServiceProbe {
     }
 
     /// Probes the address and these ports once.
-    pub async fn run(&self, ports: &BTreeSet<u16>) -> Results {
+    pub async fn run(&self, ports: &BTreeSet<u16>) -> ServiceResults {
         let ports = if ports.is_empty() { BTreeMap::new() } else { self.ports(ports).await };
-        let address = if ports.values().any(|response| matches!(response, Response::Open | Response::Refused)) {
-            Some(Response::Open)
-        } else {
-            let answers = self.first_to_answer(&[self.segment.first]).await;
-            answers.map(|host| if host.is_some() { Response::Open } else { Response::Silent })
-        };
-        let ports = ports.into_iter().map(|(port, response)| (Target::Port(port), response));
-        address.map(|response| (Target::Address, response)).into_iter().chain(ports).collect()
+        let address =
+            if ports.values().any(|response| matches!(response, ServiceResponse::Open | ServiceResponse::Refused)) {
+                Some(ServiceResponse::Open)
+            } else {
+                let answers = self.first_to_answer(&[self.segment.first]).await;
+                answers.map(|host| if host.is_some() { ServiceResponse::Open } else { ServiceResponse::Silent })
+            };
+        let ports = ports.into_iter().map(|(port, response)| (ServiceTarget::Port(port), response));
+        address.map(|response| (ServiceTarget::Address, response)).into_iter().chain(ports).collect()
     }
 
-    async fn ports(&self, ports: &BTreeSet<u16>) -> BTreeMap<u16, Response> {
+    async fn ports(&self, ports: &BTreeSet<u16>) -> BTreeMap<u16, ServiceResponse> {
         let sequence = RandomState::new().hash_one(0_u8) as u32;
         let probe = SynProbe::open(self.interface(), self.source, self.segment.first, sequence).ok();
         let send = |port: u16| match probe.as_ref().map(|probe| probe.send(port)) {
-            Some(Ok(())) => (port, Response::Silent),
-            _ => (port, Response::Unsent),
+            Some(Ok(())) => (port, ServiceResponse::Silent),
+            _ => (port, ServiceResponse::Unsent),
         };
         let mut responses: BTreeMap<_, _> = ports.iter().copied().map(send).collect();
         for pause in PAUSES {
             sleep(pause).await;
             for (port, state) in probe.iter().flat_map(SynProbe::answers).filter(|(port, _)| ports.contains(port)) {
-                responses.insert(port, if state == PortState::Open { Response::Open } else { Response::Refused });
+                responses.insert(
+                    port,
+                    if state == PortState::Open { ServiceResponse::Open } else { ServiceResponse::Refused },
+                );
             }
-            if responses.values().all(|response| *response != Response::Silent) {
+            if responses.values().all(|response| *response != ServiceResponse::Silent) {
                 break;
             }
         }
@@ -107,10 +111,10 @@ impl ServiceProbe {
     /// Probes `hosts` by ARP and returns the first that replies. The outer `None` means that no request was sent, for
     /// example because the rate limit reserves frames for failovers.
     async fn first_to_answer(&self, hosts: &[IpAddr]) -> Option<Option<IpAddr>> {
-        let mut asker = Asker::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip)).ok()?;
+        let mut asker = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip)).ok()?;
         // Without the filter more frames are read, with the same result.
-        let _ = asker.hear_only(hosts);
-        if hosts.iter().filter(|host| asker.ask(**host, Need::Normal) == Ok(Sent::Yes)).count() == 0 {
+        let _ = asker.receive_only(hosts);
+        if hosts.iter().filter(|host| asker.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count() == 0 {
             return None;
         }
         for pause in PAUSES {

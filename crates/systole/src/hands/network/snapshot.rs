@@ -4,21 +4,21 @@ use super::error::NetworkError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use systole_config::address::AddressSpec;
-use systole_sys::netlink::{Address, AddressOn, Interface};
+use systole_sys::netlink::{AssignedAddress, Interface, InterfaceAddress};
 
 /// The interfaces and addresses at one moment.
 #[derive(Debug, Default)]
-pub struct Snapshot {
+pub struct NetworkSnapshot {
     pub interfaces: Vec<Interface>,
     /// On each interface, primary addresses come before their secondaries.
-    pub addresses: Vec<AddressOn>,
+    pub addresses: Vec<AssignedAddress>,
     /// An index into `addresses`, which avoids quadratic searches with thousands of addresses.
     positions: BTreeSet<(IpAddr, usize)>,
 }
 
 /// Addresses of one family on one interface, which one socket can probe.
 #[derive(Debug, Clone)]
-pub struct Segment {
+pub struct AddressSegment {
     pub interface: Interface,
     /// The first of the addresses, and the length of its prefix.
     pub first: IpAddr,
@@ -39,10 +39,10 @@ pub fn v4(ip: IpAddr) -> Option<Ipv4Addr> {
     if let IpAddr::V4(ip) = ip { Some(ip) } else { None }
 }
 
-impl Snapshot {
+impl NetworkSnapshot {
     /// Indexes the kernel's lists.
-    pub fn new(interfaces: Vec<Interface>, addresses: Vec<AddressOn>) -> Snapshot {
-        Snapshot { positions: addresses.iter().map(|on| on.ip).zip(0..).collect(), interfaces, addresses }
+    pub fn new(interfaces: Vec<Interface>, addresses: Vec<AssignedAddress>) -> NetworkSnapshot {
+        NetworkSnapshot { positions: addresses.iter().map(|on| on.ip).zip(0..).collect(), interfaces, addresses }
     }
 
     /// Finds an interface by index.
@@ -51,7 +51,7 @@ impl Snapshot {
     }
 
     /// Finds the instances of `ip` on any interface.
-    pub fn with_ip(&self, ip: IpAddr) -> impl Iterator<Item = &AddressOn> {
+    pub fn with_ip(&self, ip: IpAddr) -> impl Iterator<Item = &AssignedAddress> {
         self.positions.range((ip, 0)..(ip, usize::MAX)).filter_map(|(_, at)| self.addresses.get(*at))
     }
 
@@ -61,7 +61,7 @@ impl Snapshot {
     }
 
     /// Finds the instances of a service address, whatever their label or prefix. There is usually at most one.
-    pub fn find(&self, spec: &AddressSpec) -> impl Iterator<Item = &AddressOn> {
+    pub fn find(&self, spec: &AddressSpec) -> impl Iterator<Item = &AssignedAddress> {
         let is_named = |index, name: &String| self.interface(index).is_some_and(|interface| interface.name == *name);
         self.with_ip(spec.ip).filter(move |on| spec.interface.as_ref().is_none_or(|name| is_named(on.index, name)))
     }
@@ -72,8 +72,8 @@ impl Snapshot {
     }
 
     /// Finds the instances of several service addresses.
-    pub fn find_all<'a>(&self, specs: impl IntoIterator<Item = &'a AddressSpec>) -> Vec<Address> {
-        specs.into_iter().flat_map(|spec| self.find(spec)).map(AddressOn::address).collect()
+    pub fn find_all<'a>(&self, specs: impl IntoIterator<Item = &'a AddressSpec>) -> Vec<InterfaceAddress> {
+        specs.into_iter().flat_map(|spec| self.find(spec)).map(AssignedAddress::address).collect()
     }
 
     /// Returns the shortest remaining lifetime in seconds, or `None` if an address is missing, tentative or permanent.
@@ -86,18 +86,18 @@ impl Snapshot {
     }
 
     /// The usable addresses of an interface that belong to the machine itself.
-    pub fn own(&self, index: u32, is_service: impl Fn(&IpAddr) -> bool) -> impl Iterator<Item = &AddressOn> {
+    pub fn own(&self, index: u32, is_service: impl Fn(&IpAddr) -> bool) -> impl Iterator<Item = &AssignedAddress> {
         self.addresses.iter().filter(move |on| on.index == index && !on.tentative && !is_service(&on.ip))
     }
 
     /// Returns the local addresses in a subnet.
-    pub fn within(&self, Subnet { index, first, prefix }: Subnet) -> impl Iterator<Item = &AddressOn> {
+    pub fn within(&self, Subnet { index, first, prefix }: Subnet) -> impl Iterator<Item = &AssignedAddress> {
         let alike = self.addresses.iter().filter(move |on| (on.index, on.prefix) == (index, prefix));
         alike.filter(move |on| on.network_contains(first.into()))
     }
 
     /// Resolves a service address. An unspecified interface or prefix comes from the local subnet that contains it.
-    pub fn place(&self, spec: &AddressSpec) -> Result<Address, NetworkError> {
+    pub fn place(&self, spec: &AddressSpec) -> Result<InterfaceAddress, NetworkError> {
         let ip = spec.ip;
         let named = spec.interface.as_ref().map(|name| {
             let found = self.interfaces.iter().find(|interface| interface.name == *name);
@@ -106,8 +106,9 @@ impl Snapshot {
         let (index, prefix) = match (named.transpose()?, spec.prefix) {
             (Some(index), Some(prefix)) => (index, prefix),
             (named, prefix) => {
-                let fits = |on: &&AddressOn| named.is_none_or(|index| on.index == index) && on.network_contains(ip);
-                let rank = |on: &&AddressOn| (on.prefix, self.interface(on.index).is_some_and(|i| i.up));
+                let fits =
+                    |on: &&AssignedAddress| named.is_none_or(|index| on.index == index) && on.network_contains(ip);
+                let rank = |on: &&AssignedAddress| (on.prefix, self.interface(on.index).is_some_and(|i| i.up));
                 let network = self.addresses.iter().filter(fits).max_by_key(rank).ok_or(match named {
                     Some(_) => NetworkError::UnknownPrefix(ip),
                     None => NetworkError::NoSubnet(ip),
@@ -124,20 +125,22 @@ impl Snapshot {
             Some(interface) if ip.is_ipv4() => spec.label_on(&interface.name),
             _ => None,
         };
-        Ok(Address { index, ip, prefix, label, broadcast: spec.broadcast.or(last) })
+        Ok(InterfaceAddress { index, ip, prefix, label, broadcast: spec.broadcast.or(last) })
     }
 
     /// Resolves several service addresses, stopping at the first error.
-    pub fn place_all(&self, specs: &[AddressSpec]) -> Result<Vec<Address>, NetworkError> {
+    pub fn place_all(&self, specs: &[AddressSpec]) -> Result<Vec<InterfaceAddress>, NetworkError> {
         specs.iter().map(|spec| self.place(spec)).collect()
     }
 
     /// Sorts addresses by interface and family, and keeps their order within each.
-    pub fn segments(&self, places: &[Address]) -> Result<Vec<Segment>, NetworkError> {
+    pub fn segments(&self, places: &[InterfaceAddress]) -> Result<Vec<AddressSegment>, NetworkError> {
         let (mut segments, mut seen) = (BTreeMap::new(), BTreeSet::new());
-        for &Address { index, ip, prefix, .. } in places.iter().filter(|place| seen.insert((place.index, place.ip))) {
+        for &InterfaceAddress { index, ip, prefix, .. } in
+            places.iter().filter(|place| seen.insert((place.index, place.ip)))
+        {
             let interface = self.interface(index).ok_or(NetworkError::InterfaceGone(ip))?;
-            let new = || Segment { interface: interface.clone(), first: ip, prefix, ips: Vec::new() };
+            let new = || AddressSegment { interface: interface.clone(), first: ip, prefix, ips: Vec::new() };
             segments.entry((index, ip.is_ipv6())).or_insert_with(new).ips.push(ip);
         }
         Ok(segments.into_values().collect())

@@ -10,12 +10,12 @@ use tokio::io::unix::AsyncFd;
 
 /// Wakes when something new has arrived at a socket. The owner must then read all of it.
 #[derive(Debug)]
-pub struct Arrivals(AsyncFd<OwnedFd>);
+pub struct ReadReadiness(AsyncFd<OwnedFd>);
 
-impl Arrivals {
+impl ReadReadiness {
     /// Registers a duplicate of the socket with the runtime.
-    pub fn at(socket: &impl AsFd) -> io::Result<Arrivals> {
-        readiness::register(socket.as_fd().try_clone_to_owned()?).map(Arrivals)
+    pub fn at(socket: &impl AsFd) -> io::Result<ReadReadiness> {
+        readiness::register(socket.as_fd().try_clone_to_owned()?).map(ReadReadiness)
     }
 
     /// Polls for new input.
@@ -30,7 +30,7 @@ impl Arrivals {
 }
 
 /// A packet socket that is closed on another thread, because closing blocks for milliseconds and could delay a
-/// failover. Drop its [`Arrivals`] first.
+/// failover. Drop its [`ReadReadiness`] first.
 #[derive(Debug)]
 pub struct PacketSocket<T: Send + Sync + 'static> {
     socket: Arc<T>,

@@ -2,24 +2,24 @@
 //! The standby sends an ARP request for a service address, and asks the active node whether it received it.
 
 use super::kernel;
-use super::reporter::Reporter;
-use super::snapshot::{Segment, Snapshot};
+use super::reporter::NetworkReporter;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
 use super::sockets::PacketSocket;
-use super::wire::asker::{Asker, Sent};
-use super::wire::pace::Need;
-use super::wire::spell;
-use crate::hands::asides::{Aside, Others};
+use super::wire::asker::{ArpSocket, ProbeSent};
+use super::wire::format_mac;
+use super::wire::pace::ProbePriority;
+use crate::hands::asides::{PeerMessage, PeerSender};
 use crate::hands::task::Task;
 use crate::hands::tick;
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_config::{Configuration, Resource};
-use systole_core::{ArpTest, Input, NodeName, Probing, Reply};
-use systole_sys::probe::Prober;
+use systole_core::{ArpProbeMode, ArpTest, Input, NetworkResponse, NodeName};
+use systole_sys::probe::NeighbourSocket;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -46,21 +46,31 @@ struct PeerReport {
 /// Both sides of the test. It ends when dropped.
 #[derive(Debug)]
 pub struct ArpSuppression {
-    peers: Others,
+    peers: PeerSender,
     /// The listening sockets, by interface index and the peer's source address.
-    listeners: BTreeMap<(u32, IpAddr), PacketSocket<Prober>>,
+    listeners: BTreeMap<(u32, IpAddr), PacketSocket<NeighbourSocket>>,
     peer_reports: watch::Sender<Option<PeerReport>>,
     _tester: Task,
 }
 
 impl ArpSuppression {
     /// Starts testing the networks of all groups that use ARP probes.
-    pub fn new(configuration: &Configuration, peers: Others, reports: UnboundedSender<Report>) -> ArpSuppression {
+    pub fn new(
+        configuration: &Configuration,
+        peers: PeerSender,
+        reports: UnboundedSender<TaskReport>,
+    ) -> ArpSuppression {
         let groups = configuration.groups.iter().zip(&configuration.core.groups);
-        let probed = groups.filter(|(_, settings)| settings.probe == Probing::On && !peers.nodes.is_empty());
+        let probed = groups.filter(|(_, settings)| settings.probe == ArpProbeMode::On && !peers.nodes.is_empty());
         let specs = probed.flat_map(|(group, _)| &group.resources).filter_map(Resource::address).collect();
         let (sender, peer_reports) = watch::channel(None);
-        let tester = Tester { specs, peers: peers.clone(), peer_reports, reporter: Reporter(reports), number: 0 };
+        let tester = SuppressionTester {
+            specs,
+            peers: peers.clone(),
+            peer_reports,
+            reporter: NetworkReporter(reports),
+            number: 0,
+        };
         ArpSuppression { peers, listeners: BTreeMap::new(), peer_reports: sender, _tester: Task::spawn(tester.run()) }
     }
 
@@ -71,13 +81,13 @@ impl ArpSuppression {
         let key = (interface.index, sender);
         if let Some(Ok(requests)) = self.listeners.get(&key).map(|socket| socket.broadcast_requests(sender)) {
             let seen = requests.contains(&target);
-            return Others { nodes: vec![peer], ..self.peers.clone() }.hear(&Aside::ArpSeen { number, seen });
+            return PeerSender { nodes: vec![peer], ..self.peers.clone() }.send(&PeerMessage::ArpSeen { number, seen });
         }
         if self.listeners.len() >= LISTENERS_MAX {
             self.listeners.clear();
         }
-        if let Ok(socket) = Prober::on(interface, sender.is_ipv6())
-            && socket.hear_only_requests_from(sender).is_ok()
+        if let Ok(socket) = NeighbourSocket::on(interface, sender.is_ipv6())
+            && socket.filter_requests_from(sender).is_ok()
         {
             self.listeners.insert(key, PacketSocket::new(socket));
         }
@@ -90,26 +100,26 @@ impl ArpSuppression {
 }
 
 /// The standby's side.
-struct Tester {
+struct SuppressionTester {
     specs: Vec<AddressSpec>,
-    peers: Others,
+    peers: PeerSender,
     peer_reports: watch::Receiver<Option<PeerReport>>,
-    reporter: Reporter,
+    reporter: NetworkReporter,
     number: u32,
 }
 
 /// The tests on one interface.
 #[derive(Default)]
-struct Progress {
+struct SuppressionProgress {
     wait_s: u32,
     without_result: u32,
     unseen: u32,
     reported: Option<ArpTest>,
 }
 
-impl Tester {
+impl SuppressionTester {
     async fn run(mut self) {
-        let mut interfaces: BTreeMap<String, Progress> = BTreeMap::new();
+        let mut interfaces: BTreeMap<String, SuppressionProgress> = BTreeMap::new();
         while !self.specs.is_empty() {
             tick::next().await;
             let Ok(snapshot) = kernel::recent() else { continue };
@@ -125,7 +135,7 @@ impl Tester {
     }
 
     /// Returns one segment for each interface whose service addresses are on another node.
-    fn segments(&self, snapshot: &Snapshot) -> Vec<Segment> {
+    fn segments(&self, snapshot: &NetworkSnapshot) -> Vec<AddressSegment> {
         let absent = self.specs.iter().filter(|spec| !snapshot.has_ip(spec.ip));
         let places: Vec<_> = absent.filter_map(|spec| snapshot.place(spec).ok()).collect();
         let mut segments = snapshot.segments(&places).unwrap_or_default();
@@ -135,21 +145,26 @@ impl Tester {
 
     /// Runs one test. Returns `None` unless both the network and the active node reply. A group may be down, so each
     /// `attempt` uses the next address.
-    async fn test(&mut self, snapshot: &Snapshot, segment: Segment, attempt: u32) -> Option<ArpTest> {
+    async fn test(&mut self, snapshot: &NetworkSnapshot, segment: AddressSegment, attempt: u32) -> Option<ArpTest> {
         let target = *segment.ips.get((attempt as usize).checked_rem(segment.ips.len())?)?;
-        let mut asker = Asker::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
+        let mut asker = ArpSocket::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
         let sender = asker.source?;
-        asker.hear_only(&[]).ok()?;
-        asker.ask(target, Need::Low).ok().filter(|sent| *sent == Sent::Yes)?;
+        asker.receive_only(&[]).ok()?;
+        asker.request(target, ProbePriority::Low).ok().filter(|sent| *sent == ProbeSent::Yes)?;
         sleep(ARP_TIMEOUT).await;
         let reply = asker.claims().into_iter().find(|heard| heard.ip == target && heard.wants.is_none())?;
 
         self.number = self.number.wrapping_add(1);
         let number = self.number;
-        self.peers.hear(&Aside::ArpRequested { number, sender, target });
+        self.peers.send(&PeerMessage::ArpRequested { number, sender, target });
         let report = self.peer_reports.wait_for(|report| report.as_ref().is_some_and(|report| report.number == number));
         let PeerReport { node, seen, .. } = timeout(PEER_TIMEOUT, report).await.ok()?.ok()?.clone()?;
-        Some(ArpTest { interface: asker.segment.interface.name, node, answered_by: spell(reply.mac), cached: !seen })
+        Some(ArpTest {
+            interface: asker.segment.interface.name,
+            node,
+            answered_by: format_mac(reply.mac),
+            cached: !seen,
+        })
     }
 
     fn report(&self, result: ArpTest) {
@@ -160,14 +175,14 @@ impl Tester {
              cannot use ARP probes and waits for deadtime"
         );
         self.reporter.send(match cached {
-            true => Report::Found(Finding { remark: true, ..Finding::new(about, text) }),
-            false => Report::Mended(about),
+            true => TaskReport::Found(Finding { remark: true, ..Finding::new(about, text) }),
+            false => TaskReport::Resolved(about),
         });
-        self.reporter.send(Report::News(Input::Reply(Reply::ArpTested(result))));
+        self.reporter.send(TaskReport::Input(Input::Reply(NetworkResponse::ArpTested(result))));
     }
 }
 
-impl Progress {
+impl SuppressionProgress {
     /// Schedules the next test. Returns the result if it is certain and new.
     fn note(&mut self, result: Option<ArpTest>) -> Option<ArpTest> {
         let Some(result) = result else {

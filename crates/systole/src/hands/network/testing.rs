@@ -1,9 +1,9 @@
 //! Fixtures for network tests: a node with its reports, and a host at the far end of a veth pair.
 #![allow(clippy::unwrap_used)]
 
-use super::Network;
+use super::ServiceNetwork;
 use crate::hands::testing::{block_until, ip};
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use std::process::{Child, Command, Stdio};
 use systole_config::address::AddressSpec;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -13,25 +13,25 @@ pub fn spec(word: &str) -> AddressSpec {
 }
 
 /// Creates a node whose service addresses are 10.9.0.50 to 10.9.0.99.
-pub fn node(lifetime_s: Option<u32>) -> (Network, UnboundedReceiver<Report>) {
+pub fn node(lifetime_s: Option<u32>) -> (ServiceNetwork, UnboundedReceiver<TaskReport>) {
     let (sender, reports) = unbounded_channel();
-    (Network::new((50..100).map(|n| [10, 9, 0, n].into()).collect(), lifetime_s, sender), reports)
+    (ServiceNetwork::new((50..100).map(|n| [10, 9, 0, n].into()).collect(), lifetime_s, sender), reports)
 }
 
 /// The lines of the log since the last call.
-pub fn logged(reports: &mut UnboundedReceiver<Report>) -> Vec<String> {
-    let text = |report| if let Report::Note { text, .. } = report { Some(text) } else { None };
+pub fn logged(reports: &mut UnboundedReceiver<TaskReport>) -> Vec<String> {
+    let text = |report| if let TaskReport::Log { text, .. } = report { Some(text) } else { None };
     std::iter::from_fn(|| reports.try_recv().ok()).filter_map(text).collect()
 }
 
 /// A host that owns the veth end `right`, in a namespace that ends with its process.
-pub struct Far(pub Child);
+pub struct FarHost(pub Child);
 
-impl Far {
-    pub fn with(addresses: &[&str]) -> Far {
+impl FarHost {
+    pub fn with(addresses: &[&str]) -> FarHost {
         let mut unshare = Command::new("unshare");
         unshare.args(["-n", "--", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut far = Far(unshare.spawn().unwrap());
+        let mut far = FarHost(unshare.spawn().unwrap());
         // The child's first output shows that it has entered its namespace.
         std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
         ip(&format!("link set right netns {}", far.0.id()));
@@ -59,7 +59,7 @@ impl Far {
     }
 }
 
-impl Drop for Far {
+impl Drop for FarHost {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

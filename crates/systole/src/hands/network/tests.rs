@@ -1,62 +1,65 @@
 //! Tests of service addresses through the executor, against the real kernel.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, LIFETIME_S, Stage, VirtualTime, address, block_until, cable, in_private_network};
+use crate::hands::executor::ExecutorOptions;
+use crate::hands::testing::{
+    ExecutorFixture, LIFETIME_S, ScriptedAgents, VirtualTime, address, block_until, in_private_network, veth_pair,
+};
 use crate::hands::testing::{ip, set_far_end, until};
-use crate::hands::work::{Report, Work};
-use crate::protocol::decision::Mark;
+use crate::hands::work::{GroupExecutor, TaskReport};
+use crate::protocol::decision::StageKind;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
-use systole_core::{Condition, Input, JobId, JobKind, Outcome};
+use systole_core::{GroupCondition, Input, JobId, JobKind, JobOutcome};
 
 #[test]
 fn label_and_broadcast_are_as_written_or_as_the_agent_has_them() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let group = vec![
             address("IPaddr2::10.9.0.7/24/left:0"),
             address("10.9.0.8"),
             address("IPaddr::10.9.0.9/28/left:x/10.9.0.200"),
             address("IPv6addr::fd09::7/64/left"),
         ];
-        let mut bench = Bench::new(vec![group], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         let shown = ip("-4 -o addr show dev left");
         assert!(shown.contains("10.9.0.7/24 brd 10.9.0.255 scope global secondary left:0"), "{shown}");
         assert!(shown.contains("10.9.0.8/24 brd 10.9.0.255 scope global secondary left"), "{shown}");
         assert!(shown.contains("10.9.0.9/28 brd 10.9.0.200 scope global left:x"), "{shown}");
         assert!(ip("-6 -o addr show dev left").contains("fd09::7/64"));
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         let left = ip("-o addr show dev left");
         assert!(!left.contains("10.9.0.7") && !left.contains("10.9.0.9") && !left.contains("fd09::7"), "{left}");
         assert!(left.contains("10.9.0.1/24"), "the node's own address stays");
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
     });
 }
 
 #[test]
 fn leftovers_of_a_killed_daemon_are_found_and_removed_whatever_their_label() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         ip("addr add 10.9.0.7/32 dev left");
-        let mut bench = Bench::new(vec![vec![address("IPaddr2::10.9.0.7/24/left:0")]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        let mut bench =
+            ExecutorFixture::new(vec![vec![address("IPaddr2::10.9.0.7/24/left:0")]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!ip("-o addr show dev left").contains("10.9.0.7"));
     });
 }
 
 #[test]
-fn a_machine_whose_network_is_restarted_goes_on_to_speak_by_its_own_address() {
+fn own_address_is_primary_again_after_a_network_restart() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
-        let mut bench = Bench::new(vec![group], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         ip("addr del 10.9.0.1/24 dev left");
         assert!(!ip("route get 10.9.0.2").contains("src 10.9.0.1 "));
         ip("addr add 10.9.0.1/24 dev left");
@@ -69,11 +72,11 @@ fn a_machine_whose_network_is_restarted_goes_on_to_speak_by_its_own_address() {
 #[test]
 fn an_address_that_is_held_goes_from_an_interface_that_has_another_name_by_now() {
     in_private_network(|| async {
-        cable();
-        let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        veth_pair();
+        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         ip("link set left name other");
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!ip("-o addr show dev other").contains("10.9.0.7"));
     });
 }
@@ -81,14 +84,15 @@ fn an_address_that_is_held_goes_from_an_interface_that_has_another_name_by_now()
 #[test]
 fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         for (word, says) in [
             ("IPaddr2::10.9.0.7/24/eth9", "there is no interface eth9"),
             ("192.0.2.7", "no interface is in this subnet; specify one in haresources, for example 192.0.2.7/24/eth0"),
         ] {
-            let stage = Stage::new();
-            let mut bench = Bench::new(vec![vec![stage.agent("first", ""), address(word)]], &Surroundings::default());
-            let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("{word} started") };
+            let stage = ScriptedAgents::new();
+            let mut bench =
+                ExecutorFixture::new(vec![vec![stage.agent("first", ""), address(word)]], &ExecutorOptions::default());
+            let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("{word} started") };
             assert!(why.starts_with(word) && why.contains(says), "{why}");
             assert_eq!(stage.trace(), ["first start", "first stop"]);
         }
@@ -98,19 +102,21 @@ fn an_address_without_a_place_fails_the_group_and_says_what_to_write() {
 #[test]
 fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         // The MTU is too small for IPv6, so the kernel rejects the address.
         ip("link set right mtu 1000");
         let words = ["10.9.0.7/24/left", "IPv6addr::fd09::7/64/right", "10.9.0.8/24/left", "10.9.0.9/24/eth9"];
         let groups = words.iter().map(|word| vec![address(word)]).collect();
-        let mut bench = Bench::new(groups, &Surroundings::default());
+        let mut bench = ExecutorFixture::new(groups, &ExecutorOptions::default());
         let jobs: Vec<JobId> = (0..words.len()).map(|group| bench.begin(group, JobKind::Start)).collect();
         let (mut up, mut done) = (Vec::new(), Vec::new());
         while done.len() < words.len() {
             match bench.reports.recv().await.unwrap() {
-                Report::Reached { stage, .. } if stage.mark == Mark::AddressUp => up.push(stage.at_ns),
-                Report::News(Input::JobDone { id, outcome: Outcome::Done, .. }) => done.push((id, true)),
-                Report::News(Input::JobDone { id, outcome: Outcome::Failed { .. }, .. }) => done.push((id, false)),
+                TaskReport::Reached { stage, .. } if stage.mark == StageKind::AddressUp => up.push(stage.at_ns),
+                TaskReport::Input(Input::JobDone { id, outcome: JobOutcome::Done, .. }) => done.push((id, true)),
+                TaskReport::Input(Input::JobDone { id, outcome: JobOutcome::Failed { .. }, .. }) => {
+                    done.push((id, false))
+                }
                 _ => {}
             }
         }
@@ -126,13 +132,13 @@ fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() 
 }
 
 /// A capture of all ARP frames in the namespace.
-struct Ear(OwnedFd);
+struct ArpCapture(OwnedFd);
 
-impl Ear {
-    fn open() -> Ear {
+impl ArpCapture {
+    fn open() -> ArpCapture {
         let arp = Protocol::from_raw(u32::from(0x0806_u16.to_be()).try_into().unwrap());
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        Ear(socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(arp)).unwrap())
+        ArpCapture(socket_with(AddressFamily::PACKET, SocketType::RAW, flags, Some(arp)).unwrap())
     }
 
     /// The announcements since the last call, up to `after_ms` of virtual time from now.
@@ -162,28 +168,28 @@ impl Ear {
 #[test]
 fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
-        let ear = Ear::open();
+        let ear = ArpCapture::open();
         let group = vec![address("10.9.0.7/24/left"), address("10.9.0.8/24/left")];
-        let mut bench = Bench::new(vec![group], &Surroundings::default());
+        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
         // All requests precede all replies, so that the last address is announced early.
         let round = [(1, [10, 9, 0, 7]), (1, [10, 9, 0, 8]), (2, [10, 9, 0, 7]), (2, [10, 9, 0, 8])];
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_eq!(ear.heard_after(100).await, round, "at once");
         assert_eq!(ear.heard_after(800).await, []);
         // The forms alternate, in case the rate limit allows only one.
         let [a, b, c, d] = round;
         assert_eq!(ear.heard_after(200).await, [c, d, a, b], "again by itself");
-        assert_eq!(bench.work(0, JobKind::Announce).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Announce).await, JobOutcome::Done);
         // The next repetition is due 5 s after the start. The pause lets the ARP rate limit recover.
         assert_eq!(ear.heard_after(1100).await, round, "when asked to");
         set_far_end(false);
         set_far_end(true);
         assert_eq!(ear.heard_after(100).await, [c, d, a, b], "when the cable is back");
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         ear.heard();
-        assert_eq!(bench.work(0, JobKind::Announce).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Announce).await, JobOutcome::Done);
         assert_eq!(ear.heard_after(100).await, [], "nobody announces what is not there");
     });
 }
@@ -191,32 +197,34 @@ fn taking_an_address_is_told_by_request_and_reply_and_again_after_a_second() {
 #[test]
 fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
     in_private_network(|| async {
-        cable();
-        let mut bench = Bench::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
+        veth_pair();
+        let mut bench = ExecutorFixture::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
         let (groups, now_ns) = (bench.groups.clone(), systole_sys::wait::monotonic_ns);
         let there = || ip("-o addr show dev left").contains("10.9.0.7");
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         // Two seconds of its lifetime are left, and this thread does nothing else until they are over. A renewal that a stall has
         // delayed beyond them is not written.
         block_until("the lifetime is short", || {
-            bench.executor.keep(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
+            bench.executor.renew_leases(&groups, now_ns() - (u64::from(LIFETIME_S) * 1000 - 2600) * 1_000_000);
             !ip("-o addr show dev left to 10.9.0.7").contains("valid_lft 5")
         });
         block_until("the address expires", || !there());
-        bench.executor.keep(&groups, now_ns());
+        bench.executor.renew_leases(&groups, now_ns());
         bench.note("10.9.0.7 ").await;
         assert!(bench.notes.iter().any(|note| note.contains("too busy to renew it")) && there(), "{:?}", bench.notes);
     });
 }
 
 #[test]
-fn a_removed_address_is_put_back_and_a_fight_is_told() {
+fn removed_address_is_restored_up_to_a_limit() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
-        let mut bench =
-            Bench::new(vec![vec![address("10.9.0.7/24/left:0"), address("fd09::7/64/left")]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(
+            vec![vec![address("10.9.0.7/24/left:0"), address("fd09::7/64/left")]],
+            &ExecutorOptions::default(),
+        );
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         let there = |what: &str| ip("-o addr show dev left").contains(what);
         for _ in 0..2 {
             ip("addr del 10.9.0.7/24 dev left");
@@ -235,7 +243,7 @@ fn a_removed_address_is_put_back_and_a_fight_is_told() {
         tokio::time::sleep(Duration::from_millis(9500)).await;
         assert!(!there("10.9.0.7"), "the pause is 10 s");
         until("after the pause the address is back", || there("10.9.0.7")).await;
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!there("10.9.0.7") && !there("fd09::7"));
     });
 }
@@ -243,12 +251,12 @@ fn a_removed_address_is_put_back_and_a_fight_is_told() {
 #[test]
 fn when_heart_is_gone_addresses_go_before_a_slow_stop_ends() {
     in_private_network(|| async {
-        cable();
-        let stage = Stage::new();
+        veth_pair();
+        let stage = ScriptedAgents::new();
         let slow = format!("[ $action = stop ] && ip -o addr show dev left > {}", stage.path("seen").display());
         let group = vec![address("10.9.0.7/24/left"), stage.agent("slow", &slow)];
-        let mut bench = Bench::new(vec![group], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(vec![group], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(bench.executor.release_everything().await);
         let seen = std::fs::read_to_string(stage.path("seen")).unwrap();
         assert!(seen.contains("10.9.0.1") && !seen.contains("10.9.0.7"), "{seen}");
@@ -259,11 +267,11 @@ fn when_heart_is_gone_addresses_go_before_a_slow_stop_ends() {
 #[test]
 fn a_new_hardware_address_is_announced_at_once() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
-        let ear = Ear::open();
-        let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let ear = ArpCapture::open();
+        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         // The next regular announcement is a minute away.
         ear.heard_after(8000).await;
         ip("link set left address 02:00:00:00:00:77");
@@ -274,20 +282,20 @@ fn a_new_hardware_address_is_announced_at_once() {
 #[test]
 fn what_is_found_running_is_announced_again_once_heart_says_that_it_is_ours() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
         ip("addr add 10.9.0.7/24 dev left");
-        let ear = Ear::open();
-        let mut bench = Bench::new(vec![vec![address("10.9.0.7/24/left")]], &Surroundings::default());
+        let ear = ArpCapture::open();
+        let mut bench = ExecutorFixture::new(vec![vec![address("10.9.0.7/24/left")]], &ExecutorOptions::default());
         let found = bench.executor.inspect_all().await;
-        assert_eq!(found, [(bench.groups[0], Condition::Running)]);
+        assert_eq!(found, [(bench.groups[0], GroupCondition::Running)]);
         set_far_end(false);
         set_far_end(true);
         tokio::time::sleep(Duration::from_millis(300)).await;
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
         ear.heard();
         let groups = bench.groups.clone();
-        bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
+        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
         // The restored link has its own announcements, one of which falls between these two.
         for (what, after_ms) in [("at once", 100), ("for the link", 750), ("a second later", 300)] {
             // In both forms; which is first changes from time to time.
@@ -296,25 +304,25 @@ fn what_is_found_running_is_announced_again_once_heart_says_that_it_is_ours() {
             assert_eq!(both, [(1, [10, 9, 0, 7]), (2, [10, 9, 0, 7])], "{what}");
         }
         // Another renewal does not restart the announcements.
-        bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
+        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
         assert_eq!(ear.heard_after(100).await, []);
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        bench.executor.keep(&groups, systole_sys::wait::monotonic_ns());
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        bench.executor.renew_leases(&groups, systole_sys::wait::monotonic_ns());
         assert_eq!(ear.heard_after(100).await, []);
     });
 }
 
 #[test]
-fn an_address_that_the_kernel_calls_a_duplicate_is_added_anew_once() {
+fn dadfailed_address_is_added_again_once() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let there = || ip("-6 -o addr show dev left to fd09::7");
-        let mut bench = Bench::new(vec![vec![address("fd09::7/64/left")]], &Surroundings::default());
+        let mut bench = ExecutorFixture::new(vec![vec![address("fd09::7/64/left")]], &ExecutorOptions::default());
         // A start must make the address usable even if another program added it as tentative.
         std::fs::write("/proc/sys/net/ipv6/conf/left/dad_transmits", "100").unwrap();
         ip("addr add fd09::7/64 dev left");
         assert!(there().contains("tentative"), "{}", there());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(!there().contains("tentative"), "{}", there());
         // Another program adds it with duplicate detection, and somebody at the other end answers.
         let mouth = systole_sys::announce::Announcer::open("right").unwrap();
@@ -330,19 +338,19 @@ fn an_address_that_the_kernel_calls_a_duplicate_is_added_anew_once() {
         .await;
         bench.note("fd09::7 failed duplicate address detection (dadfailed) and was unusable; added it again").await;
         assert!(there().contains("fd09::7") && !there().contains("dadfailed"), "{}", there());
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
 #[test]
 fn what_was_found_is_not_put_back_before_heart_says_so() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let (network, mut reports) = super::testing::node(Some(LIFETIME_S));
         let specs = [super::testing::spec("10.9.0.7/24/left")];
         let _watchers = network.watch(vec![], vec![], |_| None);
         // The watcher of addresses reports this when it has subscribed to the kernel's events.
-        while !matches!(reports.recv().await.unwrap(), Report::Mended(_)) {}
+        while !matches!(reports.recv().await.unwrap(), TaskReport::Resolved(_)) {}
         ip("addr add 10.9.0.7/24 dev left valid_lft 600 preferred_lft 600");
         network.addresses.lock().adopt(&specs);
         let there = || ip("-4 -o addr show dev left").contains("10.9.0.7/");

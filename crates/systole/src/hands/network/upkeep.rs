@@ -6,50 +6,50 @@ pub mod placement;
 pub mod repair;
 pub mod routes;
 
-use super::addresses::Addresses;
+use super::addresses::HeldAddresses;
 use super::kernel;
-use super::sockets::Arrivals;
+use super::sockets::ReadReadiness;
 use super::wire::Mac;
 use super::wire::announcers::REPEATS;
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::hands::task::{Locked, Task};
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
-use placement::Placement;
+use placement::InterfaceTracker;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_sys::netlink::{KernelEvent, Netlink, Watch};
+use systole_sys::netlink::{KernelEvent, Netlink, NetlinkWatch};
 
 const REOPEN: Duration = Duration::from_secs(1);
 
 /// Handles kernel events until the task is dropped, and resubscribes after errors.
-pub async fn follow_events(addresses: Locked<Addresses>, mut placement: Placement) {
+pub async fn follow_events(addresses: Locked<HeldAddresses>, mut placement: InterfaceTracker) {
     let reporter = addresses.lock().reporter.clone();
     loop {
         let Err(error) = follow(&addresses, &mut placement).await;
-        reporter.log(Level::Error, format!("cannot monitor interfaces and addresses: {error}; retrying"));
+        reporter.log(LogLevel::Error, format!("cannot monitor interfaces and addresses: {error}; retrying"));
         let text = format!("cannot detect changes to interfaces and addresses: {error}; retrying");
-        reporter.send(Report::Found(Finding::new(FindingKind::KernelEvents, text)));
+        reporter.send(TaskReport::Found(Finding::new(FindingKind::KernelEvents, text)));
         tokio::time::sleep(REOPEN).await;
     }
 }
 
-async fn follow(addresses: &Locked<Addresses>, placement: &mut Placement) -> std::io::Result<Infallible> {
-    let mut events = Watch::open()?;
-    let arrivals = Arrivals::at(&events)?;
-    addresses.lock().reporter.send(Report::Mended(FindingKind::KernelEvents.into()));
+async fn follow(addresses: &Locked<HeldAddresses>, placement: &mut InterfaceTracker) -> std::io::Result<Infallible> {
+    let mut events = NetlinkWatch::open()?;
+    let arrivals = ReadReadiness::at(&events)?;
+    addresses.lock().reporter.send(TaskReport::Resolved(FindingKind::KernelEvents.into()));
     let (mut carriers, mut macs, mut bursts) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     // Anything may have happened before the socket was open.
     let mut batch = vec![KernelEvent::Overrun];
     loop {
-        let (mut news, moves) = (News::default(), batch.iter().any(|event| placement.depends_on(event)));
+        let (mut news, moves) = (EventSummary::default(), batch.iter().any(|event| placement.depends_on(event)));
         if batch.iter().any(|event| matches!(event, KernelEvent::LinkChanged { .. } | KernelEvent::Overrun)) {
             news.regained.extend(changed_hardware_addresses(&mut macs));
         }
         batch.drain(..).for_each(|event| news.add(event, &mut addresses.lock(), &mut carriers));
-        if news != News::default() {
+        if news != EventSummary::default() {
             kernel::changed();
         }
         if news.overrun || !news.removed.is_empty() || !news.regained.is_empty() {
@@ -82,7 +82,7 @@ fn changed_hardware_addresses(known: &mut BTreeMap<u32, Mac>) -> Vec<u32> {
 
 /// The summary of a batch of kernel events.
 #[derive(Default, PartialEq)]
-struct News {
+struct EventSummary {
     overrun: bool,
     /// A held address has failed duplicate detection.
     duplicate: bool,
@@ -94,8 +94,8 @@ struct News {
     regained: BTreeSet<u32>,
 }
 
-impl News {
-    fn add(&mut self, event: KernelEvent, addresses: &mut Addresses, carriers: &mut BTreeMap<u32, bool>) {
+impl EventSummary {
+    fn add(&mut self, event: KernelEvent, addresses: &mut HeldAddresses, carriers: &mut BTreeMap<u32, bool>) {
         let mut regained =
             |index, carrier| (carriers.insert(index, carrier) == Some(false) && carrier).then_some(index);
         match event {
@@ -119,7 +119,7 @@ impl News {
 }
 
 /// Announces an interface's held addresses three times, because a switch port may not forward at first.
-async fn burst(addresses: Locked<Addresses>, index: u32) {
+async fn burst(addresses: Locked<HeldAddresses>, index: u32) {
     let [first, second, _] = REPEATS;
     for pause in [Duration::ZERO, first, second] {
         tokio::time::sleep(pause).await;

@@ -10,6 +10,6 @@ pub mod ping;
 pub type Mac = [u8; 6];
 
 /// Formats a MAC address as `02:00:00:00:00:01`.
-pub fn spell(mac: Mac) -> String {
+pub fn format_mac(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }

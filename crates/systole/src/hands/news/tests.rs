@@ -1,7 +1,7 @@
 //! Compares the wording of every event with a snapshot. `BLESS=1` rewrites the snapshot; review its diff.
 #![allow(clippy::unwrap_used)]
 
-use super::Words;
+use super::EventFormatter;
 use std::path::Path;
 use systole_core::Event;
 
@@ -9,7 +9,7 @@ use systole_core::Event;
 fn log_and_people_get_the_sentences_of_the_snapshot() {
     let mut begin = crate::hands::tests::begin(Path::new("/nonexistent"));
     begin.configuration.groups[0].name = Some("shop".into());
-    let words = Words::new(&begin.configuration);
+    let words = EventFormatter::new(&begin.configuration);
     let file = "src/hands/news/snapshots/events.txt";
     let (expected, mut said) = (std::fs::read_to_string(file).unwrap(), Vec::new());
     for line in expected.lines().filter(|line| line.starts_with('{')) {

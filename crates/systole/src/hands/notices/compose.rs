@@ -1,19 +1,19 @@
 //! Composes a notification: title, timeline, current status and troubleshooting links.
 
-use super::gather::{Batch, Happened};
-use super::ledger::Telling;
+use super::gather::{BatchedEvent, EventBatch};
+use super::ledger::NotificationDraft;
 use super::title::{contested, title};
 use super::troubleshooting::{self, HelpSection};
 use crate::exit;
-use crate::hands::news::{Fact, Words};
-use crate::protocol::Found;
+use crate::hands::news::{EventFormatter, ReportedEvent};
+use crate::protocol::NodeFindings;
 use crate::text::clean;
-use crate::time::{Local, span};
+use crate::time::{LocalTimestamp, span};
 use crate::verdict;
 use serde::Serialize;
 use std::fmt::Write as _;
 use systole_core::output::GroupChange;
-use systole_core::{Event, NodeName, Status};
+use systole_core::{ClusterStatus, Event, NodeName};
 
 /// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
 /// curl option (100 KiB) and one environment variable (128 KiB).
@@ -24,7 +24,7 @@ const TEXT: usize = 8000;
 
 /// A notification, in the JSON form that webhooks receive. Keys may be added but never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Notice {
+pub struct Notification {
     /// The full text, with the title as its first line.
     pub text: String,
     pub title: String,
@@ -35,7 +35,7 @@ pub struct Notice {
     /// The exit status of `systole status`, or `None` if the heart process did not respond.
     pub exit: Option<u8>,
     pub troubles: Vec<String>,
-    pub events: Vec<Told>,
+    pub events: Vec<NotifiedEvent>,
     /// The digests of the topics that peers can skip once this is delivered.
     #[serde(skip)]
     pub covers: Vec<u32>,
@@ -46,12 +46,12 @@ pub struct Notice {
 
 /// One entry in the timeline of a notification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Told {
+pub struct NotifiedEvent {
     pub at_ms: u64,
     pub text: String,
 }
 
-impl Notice {
+impl Notification {
     /// The text below the title.
     pub fn details(&self) -> &str {
         self.text.split_once('\n').map_or("", |(_, rest)| rest.trim_matches('\n'))
@@ -79,13 +79,19 @@ pub fn shortened(text: &str, most: usize) -> String {
 }
 
 /// Builds the notification for a set of events and the current status.
-pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: &Words, at_ms: u64) -> Notice {
+pub fn notice(
+    telling: &NotificationDraft,
+    status: Option<&ClusterStatus>,
+    found: &NodeFindings,
+    words: &EventFormatter,
+    at_ms: u64,
+) -> Notification {
     let me = &words.me;
-    let mut troubles = status.map(|status| verdict::found::troubles(status, 0, found)).unwrap_or_default();
+    let mut troubles = status.map(|status| verdict::found::all_problems(status, 0, found)).unwrap_or_default();
     // Remarks are shown only by `status`.
     troubles.retain(|trouble| trouble.code > 0);
     let exit = status.map(|_| verdict::worst(&troubles));
-    let todo = telling.batch.events.iter().filter_map(|one| compare(one, words));
+    let todo = telling.batch.events.iter().filter_map(|one| split_brain_advice(one, words));
     let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| clean(&trouble.text, TROUBLE))).collect();
     if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {
         troubles.truncate(TROUBLES);
@@ -100,11 +106,11 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
     }
     for one in &batch.events {
         let again = if one.times > 1 {
-            format!(" ({} times until {})", one.times, Local::at(one.last_ms).time())
+            format!(" ({} times until {})", one.times, LocalTimestamp::at(one.last_ms).time())
         } else {
             String::new()
         };
-        let _ = writeln!(text, "  {}  {}{again}", Local::at(one.at_ms).time(), one.text);
+        let _ = writeln!(text, "  {}  {}{again}", LocalTimestamp::at(one.at_ms).time(), one.text);
     }
     if batch.more > 0 {
         let _ = writeln!(text, "  and {} more events", batch.more);
@@ -118,16 +124,27 @@ pub fn notice(telling: &Telling, status: Option<&Status>, found: &Found, words: 
     }
     text.push_str(&troubleshooting::paragraph(&troubleshooting::sections(&telling.batch, status, exit)));
     let _ = writeln!(text, "\nFor details, run on {me}: systole status, systole why, systole history");
-    let events = batch.events.iter().map(|one| Told { at_ms: one.at_ms, text: one.text.clone() }).collect();
+    let events = batch.events.iter().map(|one| NotifiedEvent { at_ms: one.at_ms, text: one.text.clone() }).collect();
     let text = shortened(&text, TEXT);
     let urgent = exit == Some(exit::DOWN) || contested(&telling.batch).is_some();
-    Notice { text, title, node: me.clone(), at_ms, exit, troubles, events, covers: telling.shared.clone(), urgent }
+    Notification {
+        text,
+        title,
+        node: me.clone(),
+        at_ms,
+        exit,
+        troubles,
+        events,
+        covers: telling.shared.clone(),
+        urgent,
+    }
 }
 
 /// How long a failover to this node kept clients waiting. Nobody knows the exact moment of the failure, so it is a bound.
-fn outage(batch: &Batch, status: Option<&Status>, me: &NodeName) -> Option<String> {
-    let is_start =
-        |one: &&Happened| matches!(one.fact, Fact::Event(Event::Group { change: GroupChange::Acquired, .. }));
+fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> Option<String> {
+    let is_start = |one: &&BatchedEvent| {
+        matches!(one.fact, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
+    };
     let until_ms = batch.events.iter().filter(is_start).map(|one| one.last_ms).max()?;
     let causes = batch.events.iter().filter(|one| one.last_ms <= until_ms && one.gone().is_some());
     let cause = causes
@@ -137,7 +154,7 @@ fn outage(batch: &Batch, status: Option<&Status>, me: &NodeName) -> Option<Strin
     // A node that never sent a heartbeat has no known time of failure.
     status?.nodes.iter().find(|known| known.name == *node)?.last_beat_ms?;
     let length = match cause.fact {
-        Fact::Event(Event::PeerDead { silent_ms, .. }) => {
+        ReportedEvent::Event(Event::PeerDead { silent_ms, .. }) => {
             format!("up to {}, from the last heartbeat of {node}", span(after_ms.saturating_add(silent_ms)))
         }
         _ => format!("at least {}, from the stop on {node}", span(after_ms)),
@@ -146,8 +163,8 @@ fn outage(batch: &Batch, status: Option<&Status>, me: &NodeName) -> Option<Strin
 }
 
 /// The advice after a split brain, with its length, which the finding in the status does not have.
-fn compare(one: &Happened, words: &Words) -> Option<String> {
-    let Fact::Event(Event::BothHold { key, node, .. }) = &one.fact else { return None };
+fn split_brain_advice(one: &BatchedEvent, words: &EventFormatter) -> Option<String> {
+    let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.fact else { return None };
     let (group, me) = (words.group(key), &words.me);
     let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
     Some(format!(
@@ -157,14 +174,14 @@ fn compare(one: &Happened, words: &Words) -> Option<String> {
 }
 
 /// Builds the test notification of `systole drill`.
-pub fn trial(words: &Words, at_ms: u64) -> Notice {
+pub fn test_notification(words: &EventFormatter, at_ms: u64) -> Notification {
     let title = format!("{}: test notification; no action is needed", words.me);
     let text = format!("{title}\n\nNotifications from this cluster will arrive here.\n");
     bare(title, text, words, at_ms)
 }
 
 /// Builds the summary of notifications that could not be delivered.
-pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
+pub fn missed(titles: &[String], words: &EventFormatter, at_ms: u64) -> Notification {
     let notices = if titles.len() == 1 { "notification" } else { "notifications" };
     let title = format!("{}: {} earlier {notices} could not be delivered", words.me, titles.len());
     let mut text = format!("{title}\n\n");
@@ -174,7 +191,7 @@ pub fn missed(titles: &[String], words: &Words, at_ms: u64) -> Notice {
     bare(title, shortened(&text, TEXT), words, at_ms)
 }
 
-fn bare(title: String, text: String, words: &Words, at_ms: u64) -> Notice {
+fn bare(title: String, text: String, words: &EventFormatter, at_ms: u64) -> Notification {
     let (troubles, events, covers) = Default::default();
-    Notice { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
+    Notification { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
 }

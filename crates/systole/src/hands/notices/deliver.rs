@@ -1,24 +1,24 @@
 //! Delivers notifications by mail, webhook or the script `rc.d/notice`. Each receiver has its own queue, so that a hung
 //! one delays no other.
 
-use super::compose::{self, Notice};
+use super::compose::{self, Notification};
 use super::error::DeliveryError;
-use crate::bridge::Level;
-use crate::hands::agent::environment::Environment;
-use crate::hands::agent::process::{Call, Turn};
-use crate::hands::asides::{Aside, Others};
+use crate::bridge::LogLevel;
+use crate::hands::agent::environment::ScriptEnvironment;
+use crate::hands::agent::process::{ProcessLock, ProgramCall};
+use crate::hands::asides::{PeerMessage, PeerSender};
 use crate::hands::curl::Curl;
-use crate::hands::hooks::script::{Verdict, judge};
+use crate::hands::hooks::script::{ScriptVerdict, judge};
 use crate::hands::native::mailto::{self, Mailer};
-use crate::hands::news::Words;
-use crate::hands::work::Report;
+use crate::hands::news::EventFormatter;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
 use crate::text::clean;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::Hook;
+use systole_config::Webhook;
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{self, UnboundedSender};
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 /// The retry and probe intervals.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct DeliveryTiming {
     /// The delays between attempts. After the last attempt the notification is dropped.
     pub tries: &'static [Duration],
     /// The delays before probing the receiver: after start-up, after a success (`look`), and after a failure (`again`).
@@ -41,31 +41,31 @@ pub struct Pace {
     pub again: Duration,
 }
 
-impl Default for Pace {
-    fn default() -> Pace {
+impl Default for DeliveryTiming {
+    fn default() -> DeliveryTiming {
         const TRIES: &[Duration] =
             &[Duration::from_secs(10), Duration::from_secs(60), Duration::from_secs(300), Duration::from_secs(900)];
         let (first, look, again) = (Duration::from_secs(20), Duration::from_secs(3600), Duration::from_secs(60));
-        Pace { tries: TRIES, first, look, again }
+        DeliveryTiming { tries: TRIES, first, look, again }
     }
 }
 
 /// The state that all delivery tasks share.
 #[derive(Debug, Clone)]
-pub struct Around {
-    pub words: Arc<Words>,
-    pub reports: UnboundedSender<Report>,
-    pub others: Others,
+pub struct DeliveryContext {
+    pub words: Arc<EventFormatter>,
+    pub reports: UnboundedSender<TaskReport>,
+    pub others: PeerSender,
     pub ending: watch::Receiver<bool>,
-    pub pace: Pace,
+    pub pace: DeliveryTiming,
 }
 
 /// One receiver of notifications.
 #[derive(Debug, Clone)]
-pub enum Way {
+pub enum Recipient {
     Mail(String, Mailer),
     Hook {
-        hook: Hook,
+        hook: Webhook,
         curl: Curl,
         /// The number of earlier webhooks on the same server. Distinguishes them in messages without showing their
         /// secret paths.
@@ -73,67 +73,67 @@ pub enum Way {
     },
     Script {
         path: PathBuf,
-        environment: Environment,
-        turn: Turn,
+        environment: ScriptEnvironment,
+        turn: ProcessLock,
     },
     /// A channel that a test reads.
     #[cfg(test)]
-    Ear(UnboundedSender<Notice>),
+    TestChannel(UnboundedSender<Notification>),
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for Recipient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Way::Mail(to, _) => f.write_str(to),
-            Way::Hook { hook, twins: 0, .. } => hook.fmt(f),
-            Way::Hook { hook, twins, .. } => write!(f, "{hook} (hook {} there)", twins + 1),
-            Way::Script { path, .. } => path.display().fmt(f),
+            Recipient::Mail(to, _) => f.write_str(to),
+            Recipient::Hook { hook, twins: 0, .. } => hook.fmt(f),
+            Recipient::Hook { hook, twins, .. } => write!(f, "{hook} (hook {} there)", twins + 1),
+            Recipient::Script { path, .. } => path.display().fmt(f),
             #[cfg(test)]
-            Way::Ear(_) => f.write_str("an ear"),
+            Recipient::TestChannel(_) => f.write_str("an ear"),
         }
     }
 }
 
-impl Way {
+impl Recipient {
     /// Returns false for a missing script. It may be added or removed while the daemon runs.
     pub fn exists(&self) -> bool {
-        !matches!(self, Way::Script { path, .. } if !path.exists())
+        !matches!(self, Recipient::Script { path, .. } if !path.exists())
     }
 
     /// Makes one attempt to deliver a notification.
     ///
     /// # Errors
     /// Fails if the receiver is unreachable, rejects the notification or times out.
-    pub async fn tell(&self, notice: &Notice) -> Result<(), DeliveryError> {
+    pub async fn send(&self, notice: &Notification) -> Result<(), DeliveryError> {
         let way = async {
             match self {
-                Way::Mail(to, mailer) => {
+                Recipient::Mail(to, mailer) => {
                     let recipients = [to.clone()];
                     mailto::post(mailer, notice.node.as_str(), &recipients, &notice.title, &notice.text)
                         .await
                         .map_err(DeliveryError::transport)
                 }
-                Way::Hook { hook, curl, .. } => curl.post(hook, notice).await,
-                Way::Script { path, environment, turn } => script(path, environment, turn, notice).await,
+                Recipient::Hook { hook, curl, .. } => curl.post(hook, notice).await,
+                Recipient::Script { path, environment, turn } => script(path, environment, turn, notice).await,
                 #[cfg(test)]
-                Way::Ear(ear) => ear.send(notice.clone()).map_err(DeliveryError::transport),
+                Recipient::TestChannel(ear) => ear.send(notice.clone()).map_err(DeliveryError::transport),
             }
         };
         tokio::time::timeout(WITHIN, way).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
     }
 
     /// Probes the receiver without notifying anyone, so that a fault shows before a notification depends on it.
-    async fn look(&self) -> Result<(), DeliveryError> {
+    async fn probe(&self) -> Result<(), DeliveryError> {
         let looked = async {
             match self {
-                Way::Mail(_, mailer) => mailto::is_there(mailer).await.map_err(DeliveryError::transport),
-                Way::Hook { hook, curl, .. } => curl.look(hook).await,
-                Way::Script { path, .. } => match judged(path).await {
-                    Verdict::Refused(why) => Err(DeliveryError::ScriptRefused(why)),
-                    Verdict::Run | Verdict::Absent => Ok(()),
+                Recipient::Mail(_, mailer) => mailto::check_available(mailer).await.map_err(DeliveryError::transport),
+                Recipient::Hook { hook, curl, .. } => curl.probe(hook).await,
+                Recipient::Script { path, .. } => match judged(path).await {
+                    ScriptVerdict::Refused(why) => Err(DeliveryError::ScriptRefused(why)),
+                    ScriptVerdict::Run | ScriptVerdict::Absent => Ok(()),
                 },
                 #[cfg(test)]
-                Way::Ear(_) => Ok(()),
+                Recipient::TestChannel(_) => Ok(()),
             }
         };
         tokio::time::timeout(WITHIN, looked).await.unwrap_or(Err(DeliveryError::Timeout(WITHIN)))
@@ -141,14 +141,14 @@ impl Way {
 
     /// Delivers queued notifications in order, with retries, and probes the receiver while idle. Returns when the queue
     /// closes.
-    pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notice>>, around: Around) {
-        let mut post = Post { way: self, missed: Vec::new(), failed: false, around };
+    pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notification>>, around: DeliveryContext) {
+        let mut post = DeliveryWorker { way: self, missed: Vec::new(), failed: false, around };
         let mut pause = post.around.pace.first;
         loop {
             match tokio::time::timeout(pause, queue.recv()).await {
                 Ok(Some(notice)) => post.deliver(&notice).await,
                 Ok(None) => return,
-                Err(_) => post.look().await,
+                Err(_) => post.probe().await,
             }
             pause = if post.failed { post.around.pace.again } else { post.around.pace.look };
         }
@@ -156,26 +156,26 @@ impl Way {
 }
 
 /// The delivery state of one receiver.
-struct Post {
-    way: Way,
+struct DeliveryWorker {
+    way: Recipient,
     /// The titles of the notifications that were dropped and not yet summarised.
     missed: Vec<String>,
     /// True if the last attempt or probe failed.
     failed: bool,
-    around: Around,
+    around: DeliveryContext,
 }
 
-impl Post {
-    async fn deliver(&mut self, notice: &Notice) {
-        let Around { reports, ending, pace, .. } = self.around.clone();
+impl DeliveryWorker {
+    async fn deliver(&mut self, notice: &Notification) {
+        let DeliveryContext { reports, ending, pace, .. } = self.around.clone();
         let (title, mut tries, mut ending, mut first) = (&notice.title, pace.tries.iter(), ending, true);
         while let Err(error) = self.try_once(notice).await {
             let why = clean(&error.to_string(), REASON_MAX);
-            let note = |level, text| drop(reports.send(Report::Note { level, text }));
+            let note = |level, text| drop(reports.send(TaskReport::Log { level, text }));
             let pause = if *ending.borrow() { None } else { tries.next() };
             let Some(pause) = pause else {
                 note(
-                    Level::Error,
+                    LogLevel::Error,
                     format!("Cannot deliver notification \"{title}\" to {}, giving up: {why}", self.way),
                 );
                 self.missed.push(title.clone());
@@ -183,7 +183,7 @@ impl Post {
             };
             if std::mem::take(&mut first) {
                 note(
-                    Level::Warn,
+                    LogLevel::Warn,
                     format!("Cannot deliver notification \"{title}\" to {}, will retry: {why}", self.way),
                 );
             }
@@ -192,22 +192,22 @@ impl Post {
         }
     }
 
-    async fn try_once(&mut self, notice: &Notice) -> Result<(), DeliveryError> {
-        let told = self.way.tell(notice).await;
+    async fn try_once(&mut self, notice: &Notification) -> Result<(), DeliveryError> {
+        let told = self.way.send(notice).await;
         if told.is_ok() {
             for digests in notice.covers.chunks(DIGESTS) {
-                self.around.others.hear_twice(Aside::Told(digests.to_vec()));
+                self.around.others.send_twice(PeerMessage::Notified(digests.to_vec()));
             }
         }
-        self.is(told.as_ref().err());
+        self.record_result(told.as_ref().err());
         told
     }
 
     /// Probes the receiver. If notifications were dropped, sends their summary instead.
-    async fn look(&mut self) {
+    async fn probe(&mut self) {
         if self.missed.is_empty() {
-            let looked = self.way.look().await;
-            return self.is(looked.as_ref().err());
+            let looked = self.way.probe().await;
+            return self.record_result(looked.as_ref().err());
         }
         let notice = compose::missed(&self.missed, &self.around.words, wall_ms());
         if self.try_once(&notice).await.is_ok() {
@@ -216,15 +216,15 @@ impl Post {
     }
 
     /// Updates the finding for this receiver. A single failure may be transient and is not reported.
-    fn is(&mut self, why: Option<&DeliveryError>) {
+    fn record_result(&mut self, why: Option<&DeliveryError>) {
         let (way, about) = (&self.way, FindingKind::Notifications.of(&self.way));
         let report = match why {
-            None => Report::Mended(about),
+            None => TaskReport::Resolved(about),
             Some(_) if !self.failed => return self.failed = true,
             Some(error) => {
                 let why = clean(&error.to_string(), REASON_MAX);
                 let text = format!("notifications do not reach {way}: {why}");
-                Report::Found(Finding::new(about, text))
+                TaskReport::Found(Finding::new(about, text))
             }
         };
         self.failed = why.is_some();
@@ -234,20 +234,25 @@ impl Post {
 }
 
 /// Checks the script on a blocking thread, because the disk may hang.
-async fn judged(path: &Path) -> Verdict {
+async fn judged(path: &Path) -> ScriptVerdict {
     let looked = path.to_owned();
-    tokio::task::spawn_blocking(move || judge(&looked)).await.unwrap_or(Verdict::Absent)
+    tokio::task::spawn_blocking(move || judge(&looked)).await.unwrap_or(ScriptVerdict::Absent)
 }
 
-async fn script(path: &Path, environment: &Environment, turn: &Turn, notice: &Notice) -> Result<(), DeliveryError> {
+async fn script(
+    path: &Path,
+    environment: &ScriptEnvironment,
+    turn: &ProcessLock,
+    notice: &Notification,
+) -> Result<(), DeliveryError> {
     match judged(path).await {
-        Verdict::Run => {}
-        Verdict::Absent => return Ok(()),
-        Verdict::Refused(why) => return Err(DeliveryError::ScriptRefused(why)),
+        ScriptVerdict::Run => {}
+        ScriptVerdict::Absent => return Ok(()),
+        ScriptVerdict::Refused(why) => return Err(DeliveryError::ScriptRefused(why)),
     }
     let json = serde_json::to_string(notice).map_err(DeliveryError::transport)?;
     let facts = [("HA_t", "notice"), ("HA_TITLE", &notice.title), ("HA_TEXT", &notice.text), ("HA_JSON", &json)];
-    let call = Call {
+    let call = ProgramCall {
         program: path.to_owned(),
         arguments: vec!["notice".into()],
         environment: environment.with(facts.map(|(name, value)| (name.to_owned(), value.to_owned()))).pairs().to_vec(),
@@ -257,5 +262,5 @@ async fn script(path: &Path, environment: &Environment, turn: &Turn, notice: &No
     if finished.status.success() {
         return Ok(());
     }
-    Err(DeliveryError::ScriptFailed { status: finished.status, output: finished.output.said() })
+    Err(DeliveryError::ScriptFailed { status: finished.status, output: finished.output.error_suffix() })
 }

@@ -1,6 +1,6 @@
 //! The errors of notification delivery. No variant contains the secret part of a webhook URL.
 
-use crate::hands::agent::process::exit_words;
+use crate::hands::agent::process::describe_exit;
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub enum DeliveryError {
     HttpStatus(u16),
     #[error("the script is not run: {0}")]
     ScriptRefused(String),
-    #[error("the script failed with {}{output}", exit_words(*status))]
+    #[error("the script failed with {}{output}", describe_exit(*status))]
     ScriptFailed { status: ExitStatus, output: String },
 }
 

@@ -1,11 +1,11 @@
 //! Batches events into notifications. A batch ends after a quiet period in which no group is starting or stopping.
 
-use super::quorum::QuorumNews;
-use super::subject::Subject;
-use crate::hands::news::{Fact, Weight, Words};
+use super::quorum::QuorumTracker;
+use super::subject::NotifyTopic;
+use crate::hands::news::{EventFormatter, Importance, ReportedEvent};
 use crate::text::{clean, several};
 use crate::time::span;
-use crate::timer::Timer;
+use crate::timer::FixedTimer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_core::output::{GroupChange, MaintenanceStep};
@@ -17,7 +17,7 @@ const QUIET: Duration = Duration::from_secs(3);
 /// A batch ends after this long in any case.
 const LONGEST: Duration = Duration::from_secs(60);
 /// A batch ends this soon after a failure, because a service that fails on every node is retried endlessly.
-const FAILED: Timer = Timer::new("notification-after-failure", Duration::from_secs(8));
+const FAILED: FixedTimer = FixedTimer::new("notification-after-failure", Duration::from_secs(8));
 /// The limits on stored events and displayed lines per notification. Any excess is only counted.
 const EVENTS: usize = 2048;
 const LINES: usize = 40;
@@ -28,12 +28,12 @@ const TEXT: usize = 600;
 
 /// An event with its time and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Happened {
+pub struct BatchedEvent {
     /// Milliseconds since 1970, by the clock of this node.
     pub at_ms: u64,
-    pub fact: Fact,
-    pub about: Subject,
-    pub weight: Weight,
+    pub fact: ReportedEvent,
+    pub about: NotifyTopic,
+    pub weight: Importance,
     pub text: String,
     /// The number of occurrences. `last_ms` is the time of the latest.
     pub times: usize,
@@ -42,26 +42,35 @@ pub struct Happened {
     pub lasted: Option<String>,
 }
 
-impl Happened {
+impl BatchedEvent {
     /// The node that has died or was stopped.
     pub fn gone(&self) -> Option<&NodeName> {
         match &self.fact {
-            Fact::Event(Event::PeerDead { node, .. } | Event::PeerLeft { node }) | Fact::Died(node) => Some(node),
+            ReportedEvent::Event(Event::PeerDead { node, .. } | Event::PeerLeft { node })
+            | ReportedEvent::Died(node) => Some(node),
             _ => None,
         }
     }
 
     /// Returns true if this event resolves the given problem.
-    fn ends(&self, trouble: &Happened) -> bool {
+    fn ends(&self, trouble: &BatchedEvent) -> bool {
         use Event::{Carrier, LinkDead, LinkUp, Maintenance, PeerDeaf, PeerReturned, PeerState};
         let opposite = match (&trouble.fact, &self.fact) {
-            (Fact::Found(_), Fact::Mended(_))
-            | (Fact::Event(Maintenance { .. }), Fact::Event(Maintenance { step: MaintenanceStep::Ended, .. }))
-            | (Fact::Event(LinkDead { .. }), Fact::Event(LinkUp { .. }))
-            | (Fact::Event(PeerDeaf { deaf: true, .. }), Fact::Event(PeerDeaf { deaf: false, .. }))
-            | (Fact::Event(Carrier { carrier: false, .. }), Fact::Event(Carrier { carrier: true, .. })) => true,
-            (_, Fact::Event(Event::Safeguard { .. } | Event::Rule { .. })) => self.weight == Weight::News,
-            (_, Fact::Event(PeerReturned { .. } | PeerState { state: NodeState::Active, .. })) => {
+            (ReportedEvent::Found(_), ReportedEvent::Resolved(_))
+            | (
+                ReportedEvent::Event(Maintenance { .. }),
+                ReportedEvent::Event(Maintenance { step: MaintenanceStep::Ended, .. }),
+            )
+            | (ReportedEvent::Event(LinkDead { .. }), ReportedEvent::Event(LinkUp { .. }))
+            | (ReportedEvent::Event(PeerDeaf { deaf: true, .. }), ReportedEvent::Event(PeerDeaf { deaf: false, .. }))
+            | (
+                ReportedEvent::Event(Carrier { carrier: false, .. }),
+                ReportedEvent::Event(Carrier { carrier: true, .. }),
+            ) => true,
+            (_, ReportedEvent::Event(Event::Safeguard { .. } | Event::Rule { .. })) => {
+                self.weight == Importance::Notable
+            }
+            (_, ReportedEvent::Event(PeerReturned { .. } | PeerState { state: NodeState::Active, .. })) => {
                 trouble.gone().is_some()
             }
             _ => false,
@@ -71,40 +80,40 @@ impl Happened {
 
     /// The key of its group, and what happened to it for which reason.
     fn of_group(&self) -> Option<(&str, (GroupChange, &str))> {
-        let Fact::Event(Event::Group { key, change, why, .. }) = &self.fact else { return None };
+        let ReportedEvent::Event(Event::Group { key, change, why, .. }) = &self.fact else { return None };
         Some((key.as_str(), (*change, why.as_str())))
     }
 
-    fn is_like(&self, other: &Happened) -> bool {
+    fn is_like(&self, other: &BatchedEvent) -> bool {
         self.of_group().zip(other.of_group()).is_some_and(|((_, mine), (_, theirs))| mine == theirs)
     }
 
     /// Merges the same event of several groups into one.
-    fn for_all(&self, alike: &[&Happened], words: &Words) -> Happened {
+    fn for_all(&self, alike: &[&BatchedEvent], words: &EventFormatter) -> BatchedEvent {
         let mut fact = self.fact.clone();
-        if let Fact::Event(Event::Group { key, .. }) = &mut fact {
+        if let ReportedEvent::Event(Event::Group { key, .. }) = &mut fact {
             *key = several(alike.iter().map(|one| one.of_group().map_or("", |(key, _)| words.group(key))));
         }
         let text = words.of(&fact).map_or_else(|| self.text.clone(), |(_, text)| clean(&text, TEXT));
-        Happened { text, ..self.clone() }
+        BatchedEvent { text, ..self.clone() }
     }
 }
 
 /// The events of one notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Batch {
-    pub events: Vec<Happened>,
+pub struct EventBatch {
+    pub events: Vec<BatchedEvent>,
     /// The number of dropped events.
     pub more: usize,
 }
 
-impl Batch {
+impl EventBatch {
     /// Adds an event, or counts it if it is a repeat. In a full batch it evicts a less important event.
-    pub fn push(&mut self, new: Happened) {
+    pub fn push(&mut self, new: BatchedEvent) {
         self.push_within(new, EVENTS);
     }
 
-    fn push_within(&mut self, new: Happened, most: usize) {
+    fn push_within(&mut self, new: BatchedEvent, most: usize) {
         if let Some(known) = self.events.iter_mut().find(|known| known.text == new.text) {
             (known.times, known.last_ms) = (known.times + new.times, new.last_ms);
             return;
@@ -120,15 +129,15 @@ impl Batch {
     }
 
     /// Returns the batch for display, with the same event of many groups merged into one line.
-    pub fn folded(&self, words: &Words) -> Batch {
-        let mut kinds: Vec<Vec<&Happened>> = Vec::new();
+    pub fn folded(&self, words: &EventFormatter) -> EventBatch {
+        let mut kinds: Vec<Vec<&BatchedEvent>> = Vec::new();
         for one in &self.events {
             match kinds.iter_mut().find(|alike| alike[0].is_like(one)) {
                 Some(alike) => alike.push(one),
                 None => kinds.push(vec![one]),
             }
         }
-        let mut folded = Batch { events: Vec::new(), more: self.more };
+        let mut folded = EventBatch { events: Vec::new(), more: self.more };
         for one in &self.events {
             match kinds.iter().find(|alike| alike.len() > APART && alike[0].is_like(one)) {
                 Some(alike) if alike[0] == one => folded.push_within(one.for_all(alike, words), LINES),
@@ -140,13 +149,13 @@ impl Batch {
     }
 
     /// Adds all events of another batch.
-    pub fn append(&mut self, other: Batch) {
+    pub fn append(&mut self, other: EventBatch) {
         self.more += other.more;
         other.events.into_iter().for_each(|one| self.push(one));
     }
 
     /// Returns the event that resolved a problem after its last occurrence.
-    pub fn end_of(&self, trouble: &Happened) -> Option<&Happened> {
+    pub fn end_of(&self, trouble: &BatchedEvent) -> Option<&BatchedEvent> {
         self.events.iter().find(|one| one.ends(trouble))
     }
 
@@ -154,21 +163,21 @@ impl Batch {
     pub fn failed_to_start(&self, key: &str) -> bool {
         self.events
             .iter()
-            .filter_map(Happened::of_group)
+            .filter_map(BatchedEvent::of_group)
             .any(|(of, (change, _))| of == key && change == GroupChange::Failed)
     }
 
     /// Returns the events that justify a notification.
-    pub fn news(&self) -> impl Iterator<Item = &Happened> {
-        self.events.iter().filter(|one| one.weight > Weight::Detail)
+    pub fn notable(&self) -> impl Iterator<Item = &BatchedEvent> {
+        self.events.iter().filter(|one| one.weight > Importance::Detail)
     }
 }
 
 /// Collects the events since the last notification.
 #[derive(Debug)]
-pub struct Gather {
-    words: Words,
-    batch: Batch,
+pub struct EventBatcher {
+    words: EventFormatter,
+    batch: EventBatch,
     /// The times of the first and the last event. `failed` is that of the first failure.
     span: Option<(Instant, Instant)>,
     failed: Option<Instant>,
@@ -182,30 +191,43 @@ pub struct Gather {
     missed: BTreeSet<NodeName>,
     /// When this node took over each group from a lost peer.
     taken: BTreeMap<String, u64>,
-    quorum: QuorumNews,
+    quorum: QuorumTracker,
 }
 
-impl Gather {
+impl EventBatcher {
     /// Starts with an empty batch.
-    pub fn new(words: Words) -> Gather {
+    pub fn new(words: EventFormatter) -> EventBatcher {
         let (batch, span, failed, under_way, away, apart, missed, taken) = Default::default();
-        Gather { words, batch, span, failed, under_way, away, apart, missed, taken, quorum: QuorumNews::default() }
+        EventBatcher {
+            words,
+            batch,
+            span,
+            failed,
+            under_way,
+            away,
+            apart,
+            missed,
+            taken,
+            quorum: QuorumTracker::default(),
+        }
     }
 
     /// Adds an event, unless it is only for the log.
-    pub fn told(&mut self, now: Instant, at_ms: u64, fact: Fact) {
+    pub fn add(&mut self, now: Instant, at_ms: u64, fact: ReportedEvent) {
         let Some((weight, mut text)) = self.words.of(&fact) else { return };
         let weight = match &fact {
-            Fact::Event(event) => self.weight(at_ms, event, weight),
-            Fact::Died(node) => self.gone(node, at_ms, weight),
-            Fact::Found(_) | Fact::Mended(_) => weight,
+            ReportedEvent::Event(event) => self.weight(at_ms, event, weight),
+            ReportedEvent::Died(node) => self.gone(node, at_ms, weight),
+            ReportedEvent::Found(_) | ReportedEvent::Resolved(_) => weight,
         };
         let mut lasted = None;
         match &fact {
-            Fact::Event(Event::PeerState { node, .. }) if weight == Weight::News => text = format!("{node} is back"),
-            Fact::Event(Event::Group { key, change, .. }) => self.follow(now, at_ms, key, *change),
-            Fact::Event(Event::BothHold { key, node, .. }) => {
-                lasted = self.both(at_ms, key, node);
+            ReportedEvent::Event(Event::PeerState { node, .. }) if weight == Importance::Notable => {
+                text = format!("{node} is back")
+            }
+            ReportedEvent::Event(Event::Group { key, change, .. }) => self.follow(now, at_ms, key, *change),
+            ReportedEvent::Event(Event::SplitBrain { key, node, .. }) => {
+                lasted = self.split_brain_duration(at_ms, key, node);
                 text += &lasted.iter().map(|span| format!(", after {span}")).collect::<String>();
             }
             _ => {}
@@ -213,8 +235,8 @@ impl Gather {
         // A detail causes no notification, but opens the batch in case a notable event follows.
         let first = self.span.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
-        let (about, text) = (Subject::of(&fact, &self.words.me), clean(&text, TEXT));
-        self.batch.push(Happened { at_ms, fact, about, weight, text, times: 1, last_ms: at_ms, lasted });
+        let (about, text) = (NotifyTopic::of(&fact, &self.words.me), clean(&text, TEXT));
+        self.batch.push(BatchedEvent { at_ms, fact, about, weight, text, times: 1, last_ms: at_ms, lasted });
     }
 
     fn follow(&mut self, now: Instant, at_ms: u64, key: &str, change: GroupChange) {
@@ -238,14 +260,14 @@ impl Gather {
 
     /// Returns the duration of a split brain. The node that took over knows it exactly; the other knows only an upper
     /// bound.
-    fn both(&self, at_ms: u64, key: &str, node: &NodeName) -> Option<String> {
+    fn split_brain_duration(&self, at_ms: u64, key: &str, node: &NodeName) -> Option<String> {
         if let Some(since_ms) = self.taken.get(key) {
             return Some(span(at_ms.saturating_sub(*since_ms)));
         }
         self.apart.get(node).map(|since_ms| format!("up to {}", span(at_ms.saturating_sub(*since_ms))))
     }
 
-    fn gone(&mut self, node: &NodeName, since_ms: u64, usual: Weight) -> Weight {
+    fn gone(&mut self, node: &NodeName, since_ms: u64, usual: Importance) -> Importance {
         self.away.insert(node.clone());
         self.apart.insert(node.clone(), since_ms);
         self.missed.insert(node.clone());
@@ -253,13 +275,13 @@ impl Gather {
     }
 
     /// Adjusts the importance of an event to the known state of the peers and the quorum.
-    fn weight(&mut self, at_ms: u64, event: &Event, usual: Weight) -> Weight {
+    fn weight(&mut self, at_ms: u64, event: &Event, usual: Importance) -> Importance {
         if let Some(weight) = self.quorum.weigh(event) {
             return weight;
         }
         match event {
             // This event comes only after a failure that was reported.
-            Event::Safeguard { check } if check.is_healthy() => return Weight::News,
+            Event::Safeguard { check } if check.is_healthy() => return Importance::Notable,
             Event::PeerDead { node, silent_ms } => return self.gone(node, at_ms.saturating_sub(*silent_ms), usual),
             Event::PeerLeft { node } => return self.gone(node, at_ms, usual),
             Event::PeerRestarting { node, within_ms: Some(_) } => {
@@ -272,10 +294,10 @@ impl Gather {
             Event::PeerState { node, state: NodeState::Active } => {
                 self.away.remove(node);
                 if self.missed.remove(node) {
-                    return Weight::News;
+                    return Importance::Notable;
                 }
             }
-            Event::LinkDead { node, .. } if self.away.contains(node) => return Weight::Detail,
+            Event::LinkDead { node, .. } if self.away.contains(node) => return Importance::Detail,
             _ => {}
         }
         usual
@@ -289,10 +311,10 @@ impl Gather {
     }
 
     /// Takes the batch and its start time. Returns `None` if it contains only details.
-    pub fn take(&mut self) -> Option<(Instant, Batch)> {
+    pub fn take(&mut self) -> Option<(Instant, EventBatch)> {
         self.failed = None;
         let (began, _) = self.span.take()?;
         let batch = std::mem::take(&mut self.batch);
-        if batch.news().next().is_none() { None } else { Some((began, batch)) }
+        if batch.notable().next().is_none() { None } else { Some((began, batch)) }
     }
 }

@@ -1,11 +1,11 @@
 //! Calls webhooks. See payload.rs for the request bodies.
 
-use super::compose::Notice;
+use super::compose::Notification;
 use super::error::DeliveryError;
 use super::payload::{Payload, payload};
-use crate::hands::curl::{Curl, Response, option};
+use crate::hands::curl::{Curl, HttpResponse, option};
 use serde_json::Value;
-use systole_config::{Hook, HookFormat};
+use systole_config::{Webhook, WebhookFormat};
 
 /// The bytes of a response that are searched for an error message.
 const ANSWER: u64 = 4096;
@@ -15,12 +15,12 @@ impl Curl {
     ///
     /// # Errors
     /// Fails unless the response status is 2xx.
-    pub async fn post(&self, hook: &Hook, notice: &Notice) -> Result<(), DeliveryError> {
+    pub async fn post(&self, hook: &Webhook, notice: &Notification) -> Result<(), DeliveryError> {
         let Payload { url, headers, body } = payload(hook, notice);
         let headers: String = headers.iter().map(|header| option("header", header)).collect();
-        let Response { status: code, redirect, body } =
+        let HttpResponse { status: code, redirect, body } =
             self.call(&url, &(headers + &option("data-raw", &body))).await?;
-        match (Hook::parse(&redirect), reason(hook, &body)) {
+        match (Webhook::parse(&redirect), reason(hook, &body)) {
             _ if (200..300).contains(&code) => Ok(()),
             (Some(new), _) => Err(DeliveryError::Moved { status: code, server: new.to_string() }),
             (None, Some(reason)) => Err(DeliveryError::Rejected { status: code, reason }),
@@ -33,11 +33,11 @@ impl Curl {
     ///
     /// # Errors
     /// Fails if there is no response.
-    pub async fn look(&self, hook: &Hook) -> Result<(), DeliveryError> {
+    pub async fn probe(&self, hook: &Webhook) -> Result<(), DeliveryError> {
         self.call(&format!("{hook}/"), "head\n").await.map(drop)
     }
 
-    async fn call(&self, url: &str, more: &str) -> Result<Response, DeliveryError> {
+    async fn call(&self, url: &str, more: &str) -> Result<HttpResponse, DeliveryError> {
         let options = option("url", url) + more + "max-time = 20\n";
         self.request(&options, ANSWER)
             .await
@@ -47,12 +47,12 @@ impl Curl {
 
 /// Extracts a chat service's error message, such as "chat not found". Returns `None` if it echoes part of the secret
 /// URL.
-fn reason(hook: &Hook, answer: &str) -> Option<String> {
+fn reason(hook: &Webhook, answer: &str) -> Option<String> {
     let object: Value = serde_json::from_str(answer).unwrap_or_default();
     let places = ["/description", "/errorDescription", "/error/message", "/message", "/error"];
     let said = match hook.format {
-        HookFormat::Json => None,
-        HookFormat::Slack => Some(answer).filter(|code| code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')),
+        WebhookFormat::Json => None,
+        WebhookFormat::Slack => Some(answer).filter(|code| code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_')),
         _ => places.iter().find_map(|place| object.pointer(place)?.as_str()),
     }?;
     let values = hook.query.iter().filter_map(|pair| pair.split('=').nth(1));

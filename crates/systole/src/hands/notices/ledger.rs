@@ -1,35 +1,35 @@
 //! Tracks outages and rate-limits notifications, separately for each topic. An outage is reported when it begins, then
 //! hourly, and when it ends.
 
-use super::gather::{Batch, Happened};
-use super::subject::Subject;
-use crate::hands::news::{Fact, Weight};
-use crate::timer::Timer;
-use crate::verdict::stands::{Stands, stands};
+use super::gather::{BatchedEvent, EventBatch};
+use super::subject::NotifyTopic;
+use crate::hands::news::{Importance, ReportedEvent};
+use crate::timer::FixedTimer;
+use crate::verdict::stands::{GroupAvailability, availability};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use systole_core::output::GroupChange;
-use systole_core::{Event, NodeName, NodeState, Status};
+use systole_core::{ClusterStatus, Event, NodeName, NodeState};
 use tokio::time::Instant;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The limit on notifications per topic and hour.
-const FEW: usize = 3;
+const HOURLY_LIMIT: usize = 3;
 /// The interval for polling the status during an outage.
-const LOOK: Timer = Timer::new("notification-outage-poll", Duration::from_secs(5));
+const POLL_INTERVAL: FixedTimer = FixedTimer::new("notification-outage-poll", Duration::from_secs(5));
 /// The grace periods before an outage is reported: `SURE` for a group that may be moving, `SLOW` for one that is
 /// starting.
 const SURE: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(60);
 /// A group counts as recovered after running this long. A failing one is retried every ten seconds and may run briefly.
-const STEADY: Timer = Timer::new("notification-recovered", Duration::from_secs(20));
+const STEADY: FixedTimer = FixedTimer::new("notification-recovered", Duration::from_secs(20));
 /// Replaces `STEADY` if the group went down again within the hour.
 const STEADIER: Duration = Duration::from_secs(300);
 /// A node that stays down this long is not flapping, and is reported despite the rate limit.
 const STAYS_AWAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
-struct Outage {
+struct TrackedOutage {
     since: Instant,
     told: Option<Instant>,
     /// When the group started running again.
@@ -38,15 +38,15 @@ struct Outage {
 
 /// The rate limit state of one topic: the notifications of the last hour, and the suppressed events.
 #[derive(Debug, Default)]
-struct Lately {
+struct TopicLimit {
     at: VecDeque<Instant>,
-    held: Batch,
+    held: EventBatch,
     /// A node whose loss was suppressed, and when to report it if it is still down.
     away: Option<(NodeName, Instant)>,
 }
 
-impl Lately {
-    fn hold(&mut self, now: Instant, happened: Happened) {
+impl TopicLimit {
+    fn hold(&mut self, now: Instant, happened: BatchedEvent) {
         if let Some(node) = happened.gone() {
             self.away = Some((node.clone(), now + STAYS_AWAY));
         }
@@ -56,8 +56,8 @@ impl Lately {
 
 /// The content of a notification that is due.
 #[derive(Debug, Clone, Default)]
-pub struct Telling {
-    pub batch: Batch,
+pub struct NotificationDraft {
+    pub batch: EventBatch,
     /// All groups reported as down, with their downtime in milliseconds.
     pub down: BTreeMap<String, u64>,
     /// The recovered groups, with their downtime in milliseconds.
@@ -71,8 +71,8 @@ pub struct Telling {
     pub since: Option<Instant>,
 }
 
-impl Telling {
-    fn covers(&mut self, subject: &Subject, state: &str, since: Instant) {
+impl NotificationDraft {
+    fn covers(&mut self, subject: &NotifyTopic, state: &str, since: Instant) {
         match subject.digest(state) {
             Some(digest) => self.shared.push(digest),
             None => self.alone = true,
@@ -82,41 +82,41 @@ impl Telling {
 
     /// Returns true if the notification concerns this group.
     pub fn concerns(&self, key: &str) -> bool {
-        let group = Subject::Group(key.to_owned());
+        let group = NotifyTopic::Group(key.to_owned());
         self.tells(&group, "down")
             || self.tells(&group, "back")
             || self.batch.events.iter().any(|one| one.about == group)
     }
 
-    fn tells(&self, subject: &Subject, state: &str) -> bool {
+    fn tells(&self, subject: &NotifyTopic, state: &str) -> bool {
         subject.digest(state).is_some_and(|digest| self.shared.contains(&digest))
     }
 }
 
 /// The current time, and the start time of the batch.
 #[derive(Debug, Clone, Copy)]
-pub struct Now {
+pub struct BatchTimes {
     pub at: Instant,
     pub began: Instant,
 }
 
 /// The outages and rate limits that decide which notifications are sent.
 #[derive(Debug)]
-pub struct Ledger {
+pub struct NotificationLedger {
     me: NodeName,
     /// The groups that are down.
-    outages: BTreeMap<String, Outage>,
+    outages: BTreeMap<String, TrackedOutage>,
     /// When each group's recovery was last reported.
     over: BTreeMap<String, Instant>,
-    lately: BTreeMap<Subject, Lately>,
+    lately: BTreeMap<NotifyTopic, TopicLimit>,
     gone: BTreeMap<NodeName, String>,
 }
 
-impl Ledger {
+impl NotificationLedger {
     /// Creates the empty state for node `me`.
-    pub fn new(me: NodeName) -> Ledger {
+    pub fn new(me: NodeName) -> NotificationLedger {
         let (outages, over, lately, gone) = Default::default();
-        Ledger { me, outages, over, lately, gone }
+        NotificationLedger { me, outages, over, lately, gone }
     }
 
     /// Returns when to evaluate again even without new events.
@@ -124,28 +124,33 @@ impl Ledger {
         let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
         let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
         let away = self.lately.values().filter_map(|lately| Some(lately.away.as_ref()?.1));
-        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + LOOK.get())).min()
+        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + POLL_INTERVAL.get())).min()
     }
 
     /// Decides what to send, from the new events, the current status and the earlier notifications.
-    pub fn judge(&mut self, now: Now, batch: Batch, status: Option<&Status>) -> Option<Telling> {
+    pub fn evaluate(
+        &mut self,
+        now: BatchTimes,
+        batch: EventBatch,
+        status: Option<&ClusterStatus>,
+    ) -> Option<NotificationDraft> {
         self.remember_gone(&batch, status);
-        let mut telling = Telling::default();
+        let mut telling = NotificationDraft::default();
         for group in status.into_iter().flat_map(|status| &status.groups) {
-            match stands(group, &self.me) {
-                Stands::Served => self.served(now, &group.key, &mut telling),
-                Stands::Down if explains(&batch, &group.key) => {
+            match availability(group, &self.me) {
+                GroupAvailability::Served => self.served(now, &group.key, &mut telling),
+                GroupAvailability::Down if explains(&batch, &group.key) => {
                     self.unserved(now, &group.key, Duration::ZERO, &mut telling);
                 }
-                Stands::Down => self.unserved(now, &group.key, SURE, &mut telling),
+                GroupAvailability::Down => self.unserved(now, &group.key, SURE, &mut telling),
                 // A service that fails slowly is almost always in the starting state.
-                Stands::Tried if batch.failed_to_start(&group.key) => {
+                GroupAvailability::InTransition if batch.failed_to_start(&group.key) => {
                     self.unserved(now, &group.key, Duration::ZERO, &mut telling);
                 }
-                Stands::Tried => self.unserved(now, &group.key, SLOW, &mut telling),
+                GroupAvailability::InTransition => self.unserved(now, &group.key, SLOW, &mut telling),
             }
         }
-        self.choose(now, batch, &mut telling);
+        self.apply_rate_limit(now, batch, &mut telling);
         telling.since?;
         let down = self.outages.iter().filter(|(_, outage)| outage.told.is_some() && outage.back.is_none());
         telling.down = down.map(|(key, outage)| (key.clone(), ms(now.at - outage.since))).collect();
@@ -153,7 +158,7 @@ impl Ledger {
         Some(telling)
     }
 
-    fn remember_gone(&mut self, batch: &Batch, status: Option<&Status>) {
+    fn remember_gone(&mut self, batch: &EventBatch, status: Option<&ClusterStatus>) {
         let back = |node: &NodeName| {
             let mut nodes = status.into_iter().flat_map(|status| &status.nodes);
             nodes.any(|known| known.name == *node && known.state == NodeState::Active)
@@ -162,12 +167,12 @@ impl Ledger {
         self.gone.retain(|node, _| !back(node));
         for happened in &batch.events {
             let (node, how) = match &happened.fact {
-                Fact::Event(Event::PeerDead { node, .. }) if let Some(by) = seen_by(node) => {
+                ReportedEvent::Event(Event::PeerDead { node, .. }) if let Some(by) = seen_by(node) => {
                     (node, format!("{} cannot reach {node}, but {by} can", self.me))
                 }
-                Fact::Event(Event::PeerDead { node, .. }) => (node, format!("{node} is dead")),
-                Fact::Event(Event::PeerLeft { node }) => (node, format!("{node} was stopped")),
-                Fact::Died(node) => (node, format!("the daemon of {node} died")),
+                ReportedEvent::Event(Event::PeerDead { node, .. }) => (node, format!("{node} is dead")),
+                ReportedEvent::Event(Event::PeerLeft { node }) => (node, format!("{node} was stopped")),
+                ReportedEvent::Died(node) => (node, format!("the daemon of {node} died")),
                 _ => continue,
             };
             self.gone.insert(node.clone(), how);
@@ -175,8 +180,8 @@ impl Ledger {
     }
 
     /// Records that a group is down, and reports it once the grace period has passed.
-    fn unserved(&mut self, now: Now, key: &str, grace: Duration, telling: &mut Telling) {
-        let new = || Outage { since: now.began, told: None, back: None };
+    fn unserved(&mut self, now: BatchTimes, key: &str, grace: Duration, telling: &mut NotificationDraft) {
+        let new = || TrackedOutage { since: now.began, told: None, back: None };
         let outage = self.outages.entry(key.to_owned()).or_insert_with(new);
         outage.back = None;
         let (due, since) = match outage.told {
@@ -185,11 +190,11 @@ impl Ledger {
         };
         if now.at >= due {
             outage.told = Some(now.at);
-            telling.covers(&Subject::Group(key.to_owned()), "down", since);
+            telling.covers(&NotifyTopic::Group(key.to_owned()), "down", since);
         }
     }
 
-    fn served(&mut self, now: Now, key: &str, telling: &mut Telling) {
+    fn served(&mut self, now: BatchTimes, key: &str, telling: &mut NotificationDraft) {
         let Some(outage) = self.outages.get_mut(key) else { return };
         if outage.told.is_some() {
             let since = *outage.back.get_or_insert(now.at);
@@ -198,7 +203,7 @@ impl Ledger {
                 return;
             }
             telling.back.insert(key.to_owned(), ms(since - outage.since));
-            telling.covers(&Subject::Group(key.to_owned()), "back", since);
+            telling.covers(&NotifyTopic::Group(key.to_owned()), "back", since);
             self.over.insert(key.to_owned(), now.at);
         }
         // An unreported outage needs no recovery message; the start event is enough.
@@ -206,31 +211,32 @@ impl Ledger {
     }
 
     /// Applies the rate limit. Suppressed events are sent with the next notification on their topic.
-    fn choose(&mut self, now: Now, mut batch: Batch, telling: &mut Telling) {
+    fn apply_rate_limit(&mut self, now: BatchTimes, mut batch: EventBatch, telling: &mut NotificationDraft) {
         // Findings about a group that is down add nothing to its outage, even one that is not reported yet.
         let is_down = |key: &String| self.outages.contains_key(key);
-        batch.events.retain(|one| !matches!(&one.about, Subject::HereOf(key, _) if is_down(key)));
-        let taken_over = batch.news().any(|one| one.gone().is_some()) && batch.news().any(|one| is_taken(&one.fact));
-        let mut subjects: BTreeSet<Subject> = batch.news().map(|one| one.about.clone()).collect();
+        batch.events.retain(|one| !matches!(&one.about, NotifyTopic::HereOf(key, _) if is_down(key)));
+        let taken_over =
+            batch.notable().any(|one| one.gone().is_some()) && batch.notable().any(|one| is_taken(&one.fact));
+        let mut subjects: BTreeSet<NotifyTopic> = batch.notable().map(|one| one.about.clone()).collect();
         subjects
             .extend(self.lately.iter().filter(|(_, lately)| !lately.held.events.is_empty()).map(|(s, _)| s.clone()));
         let mut chosen = BTreeSet::new();
         for subject in &subjects {
-            let mut news = batch.news().filter(|one| one.about == *subject).peekable();
+            let mut news = batch.notable().filter(|one| one.about == *subject).peekable();
             let outage = match subject {
-                Subject::Group(key) => self.outages.get(key).filter(|outage| outage.told.is_some()),
+                NotifyTopic::Group(key) => self.outages.get(key).filter(|outage| outage.told.is_some()),
                 _ => None,
             };
             let lately = self.lately.entry(subject.clone()).or_default();
             lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
             // Failovers, split brains and nodes that stay down bypass the rate limit.
             let takeover = taken_over && news.peek().is_some() && outage.is_none_or(|outage| outage.back.is_some());
-            let split = news.any(|one| matches!(one.fact, Fact::Event(Event::BothHold { .. })));
+            let split = news.any(|one| matches!(one.fact, ReportedEvent::Event(Event::SplitBrain { .. })));
             let away =
                 lately.away.take_if(|(_, at)| *at <= now.at).is_some_and(|(node, _)| self.gone.contains_key(&node));
             let told = ["down", "back"].iter().any(|state| telling.tells(subject, state));
             // A group that is down is reported at the beginning and every hour, and not in between.
-            if told || takeover || split || away || outage.is_none() && lately.at.len() < FEW {
+            if told || takeover || split || away || outage.is_none() && lately.at.len() < HOURLY_LIMIT {
                 lately.at.push_back(now.at);
                 lately.away = None;
                 telling.batch.append(std::mem::take(&mut lately.held));
@@ -259,20 +265,24 @@ impl Ledger {
 
 /// Returns the state for a topic's digest, so that a peer's report of a lost witness does not suppress that of its
 /// return.
-fn state_of(subject: &Subject, batch: &Batch) -> &'static str {
-    let last = batch.news().filter(|one| one.about == *subject).max_by_key(|one| one.last_ms);
-    if *subject == Subject::Quorum && last.is_some_and(|one| one.weight == Weight::Trouble) { "lost" } else { "" }
+fn state_of(subject: &NotifyTopic, batch: &EventBatch) -> &'static str {
+    let last = batch.notable().filter(|one| one.about == *subject).max_by_key(|one| one.last_ms);
+    if *subject == NotifyTopic::Quorum && last.is_some_and(|one| one.weight == Importance::Problem) {
+        "lost"
+    } else {
+        ""
+    }
 }
 
-fn is_taken(fact: &Fact) -> bool {
-    matches!(fact, Fact::Event(Event::Group { change: GroupChange::Acquired, .. }))
+fn is_taken(fact: &ReportedEvent) -> bool {
+    matches!(fact, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
 }
 
 /// Returns true if the batch contains a cause for the group's outage.
-fn explains(batch: &Batch, key: &str) -> bool {
+fn explains(batch: &EventBatch, key: &str) -> bool {
     use GroupChange::{Blocked, Failed, LeftFailed};
-    batch.news().any(|one| match &one.fact {
-        Fact::Event(Event::Group { key: of, change: Failed | LeftFailed | Blocked, .. }) => of == key,
+    batch.notable().any(|one| match &one.fact {
+        ReportedEvent::Event(Event::Group { key: of, change: Failed | LeftFailed | Blocked, .. }) => of == key,
         _ => one.gone().is_some(),
     })
 }

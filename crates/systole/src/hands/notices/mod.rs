@@ -16,31 +16,31 @@ mod title;
 mod troubleshooting;
 mod turn;
 
-use super::agent::environment::Environment;
-use super::agent::process::Turn;
-use super::asides::Others;
-use super::asks::Request;
+use super::agent::environment::ScriptEnvironment;
+use super::agent::process::ProcessLock;
+use super::asides::PeerSender;
+use super::asks::HeartRequest;
 use super::curl::Curl;
-use super::found::Picture;
+use super::found::OpenFindings;
 use super::native::mailto::Mailer;
-use super::news::{Fact, Words};
-use super::work::Report;
-use crate::bridge::Level;
-use crate::protocol::Delivered;
-use compose::Notice;
-use deliver::{Around, Pace, Way};
-use gather::{Batch, Gather};
-use ledger::{Ledger, Now, Telling};
+use super::news::{EventFormatter, ReportedEvent};
+use super::work::TaskReport;
+use crate::bridge::LogLevel;
+use crate::protocol::DeliveryReport;
+use compose::Notification;
+use deliver::{DeliveryContext, DeliveryTiming, Recipient};
+use gather::{EventBatch, EventBatcher};
+use ledger::{BatchTimes, NotificationDraft, NotificationLedger};
 use std::sync::Arc;
 use std::time::Duration;
-use systole_config::{Configuration, Receiver as To};
-use systole_core::{Answer, Ask, Status};
+use systole_config::{Configuration, NotifyTarget as To};
+use systole_core::{ClusterRequest, ClusterResponse, ClusterStatus};
 use systole_sys::wait::wall_ms;
 use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
-use turn::Elsewhere;
+use turn::PeerDeliveries;
 
 /// The name of the notification script in `rc.d`.
 pub const SCRIPT: &str = "notice";
@@ -53,58 +53,64 @@ const STATUS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The handle to the notification task.
 #[derive(Debug)]
-pub struct Notices {
+pub struct Notifications {
     /// `None` once closed.
-    news: Option<Sender<News>>,
+    news: Option<Sender<NotifyInput>>,
     ending: watch::Sender<bool>,
     teller: JoinHandle<()>,
-    ways: Ways,
-    reports: UnboundedSender<Report>,
+    ways: Recipients,
+    reports: UnboundedSender<TaskReport>,
 }
 
 /// An input of the notification task.
 #[derive(Debug)]
-enum News {
+enum NotifyInput {
     /// A local event, with its Unix time in milliseconds.
-    Here(u64, Fact),
+    Here(u64, ReportedEvent),
     /// The digests of topics that a peer has delivered.
     Elsewhere(Vec<u32>),
 }
 
 /// The receivers of notifications.
 #[derive(Debug, Clone)]
-pub struct Ways {
-    all: Arc<Vec<Way>>,
-    words: Arc<Words>,
+pub struct Recipients {
+    all: Arc<Vec<Recipient>>,
+    words: Arc<EventFormatter>,
 }
 
-impl Ways {
+impl Recipients {
     /// Collects the `#@ notify` receivers and the notification script.
-    pub fn new(configuration: &Configuration, mailer: &Mailer) -> Ways {
-        let script = Way::Script {
+    pub fn new(configuration: &Configuration, mailer: &Mailer) -> Recipients {
+        let script = Recipient::Script {
             path: configuration.directory.join("rc.d").join(SCRIPT),
-            environment: Environment::new(configuration),
-            turn: Turn::default(),
+            environment: ScriptEnvironment::new(configuration),
+            turn: ProcessLock::default(),
         };
         let named = configuration.notify.iter().enumerate().map(|(at, receiver)| match receiver {
-            To::Mail(to) => Way::Mail(to.clone(), mailer.clone()),
+            To::Mail(to) => Recipient::Mail(to.clone(), mailer.clone()),
             To::Hook(hook) => {
                 let twins = configuration.notify.iter().take(at).filter(|other| other.to_string() == hook.to_string());
-                Way::Hook { hook: hook.clone(), curl: Curl::new(std::env::vars_os()), twins: twins.count() }
+                Recipient::Hook { hook: hook.clone(), curl: Curl::new(std::env::vars_os()), twins: twins.count() }
             }
         });
-        Ways { all: Arc::new(named.chain([script]).collect()), words: Arc::new(Words::new(configuration)) }
+        Recipients {
+            all: Arc::new(named.chain([script]).collect()),
+            words: Arc::new(EventFormatter::new(configuration)),
+        }
     }
 
     /// Sends a test notification to all receivers concurrently, and returns the results.
-    pub async fn test(&self) -> Vec<Delivered> {
-        let notice = Arc::new(compose::trial(&self.words, wall_ms()));
+    pub async fn test(&self) -> Vec<DeliveryReport> {
+        let notice = Arc::new(compose::test_notification(&self.words, wall_ms()));
         let there = self.all.iter().filter(|way| way.exists()).cloned();
         let told: Vec<_> = there
             .map(|way| {
                 let notice = Arc::clone(&notice);
                 tokio::spawn(async move {
-                    Delivered { to: way.to_string(), why: way.tell(&notice).await.err().map(|error| error.to_string()) }
+                    DeliveryReport {
+                        to: way.to_string(),
+                        why: way.send(&notice).await.err().map(|error| error.to_string()),
+                    }
                 })
             })
             .collect();
@@ -118,46 +124,46 @@ impl Ways {
 
 /// The channels to the rest of the hands process.
 #[derive(Debug)]
-pub struct Reach {
-    pub asker: Sender<Request>,
-    pub found: watch::Receiver<Picture>,
-    pub others: Others,
-    pub reports: UnboundedSender<Report>,
+pub struct NotifyChannels {
+    pub asker: Sender<HeartRequest>,
+    pub found: watch::Receiver<OpenFindings>,
+    pub others: PeerSender,
+    pub reports: UnboundedSender<TaskReport>,
 }
 
-impl Notices {
+impl Notifications {
     /// Starts the notification task.
-    pub fn start(ways: Ways, reach: Reach) -> Notices {
+    pub fn start(ways: Recipients, reach: NotifyChannels) -> Notifications {
         let (news, queue) = channel(EVENTS);
         let (ending, ends) = watch::channel(false);
         let reports = reach.reports.clone();
-        let around = Around {
+        let around = DeliveryContext {
             words: Arc::clone(&ways.words),
             reports: reports.clone(),
             others: reach.others.clone(),
             ending: ends,
-            pace: Pace::default(),
+            pace: DeliveryTiming::default(),
         };
-        let teller = tokio::spawn(Teller::new(&ways, reach).run(queue, around));
-        Notices { news: Some(news), ending, teller, ways, reports }
+        let teller = tokio::spawn(NotifyDispatcher::new(&ways, reach).run(queue, around));
+        Notifications { news: Some(news), ending, teller, ways, reports }
     }
 
     /// Returns the receivers.
-    pub fn ways(&self) -> Ways {
+    pub fn ways(&self) -> Recipients {
         self.ways.clone()
     }
 
     /// Queues an event. Never blocks.
-    pub fn told(&self, at_ms: u64, fact: Fact) {
-        self.hear(News::Here(at_ms, fact));
+    pub fn add_event(&self, at_ms: u64, fact: ReportedEvent) {
+        self.enqueue(NotifyInput::Here(at_ms, fact));
     }
 
     /// Records the topics that a peer has delivered.
-    pub fn told_elsewhere(&self, digests: Vec<u32>) {
-        self.hear(News::Elsewhere(digests));
+    pub fn delivered_by_peer(&self, digests: Vec<u32>) {
+        self.enqueue(NotifyInput::Elsewhere(digests));
     }
 
-    fn hear(&self, news: News) {
+    fn enqueue(&self, news: NotifyInput) {
         // Drop the event if the queue is full: no readable notification could contain that many.
         let _ = self.news.as_ref().map(|queue| queue.try_send(news));
     }
@@ -169,33 +175,34 @@ impl Notices {
         if timeout(within, &mut self.teller).await.is_err() {
             self.teller.abort();
             let text = "The daemon is exiting with undelivered notifications; they may be lost.".to_owned();
-            let _ = self.reports.send(Report::Note { level: Level::Warn, text });
+            let _ = self.reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
     }
 }
 
 /// Batches events and dispatches the notifications to the receivers' queues.
-struct Teller {
-    words: Arc<Words>,
-    ways: Arc<Vec<Way>>,
-    reach: Reach,
-    gather: Gather,
-    ledger: Ledger,
-    elsewhere: Elsewhere,
+struct NotifyDispatcher {
+    words: Arc<EventFormatter>,
+    ways: Arc<Vec<Recipient>>,
+    reach: NotifyChannels,
+    gather: EventBatcher,
+    ledger: NotificationLedger,
+    elsewhere: PeerDeliveries,
     /// Deferred notifications, each with the time until which a peer may send it instead.
-    left: Vec<(Instant, Telling)>,
+    left: Vec<(Instant, NotificationDraft)>,
 }
 
-type Queues = Vec<(Way, Sender<Arc<Notice>>)>;
+type Queues = Vec<(Recipient, Sender<Arc<Notification>>)>;
 
-impl Teller {
-    fn new(ways: &Ways, reach: Reach) -> Teller {
-        let (gather, ledger) = (Gather::new(ways.words.as_ref().clone()), Ledger::new(ways.words.me.clone()));
+impl NotifyDispatcher {
+    fn new(ways: &Recipients, reach: NotifyChannels) -> NotifyDispatcher {
+        let (gather, ledger) =
+            (EventBatcher::new(ways.words.as_ref().clone()), NotificationLedger::new(ways.words.me.clone()));
         let (words, ways) = (Arc::clone(&ways.words), Arc::clone(&ways.all));
-        Teller { words, ways, reach, gather, ledger, elsewhere: Elsewhere::default(), left: Vec::new() }
+        NotifyDispatcher { words, ways, reach, gather, ledger, elsewhere: PeerDeliveries::default(), left: Vec::new() }
     }
 
-    async fn run(mut self, mut news: Receiver<News>, around: Around) {
+    async fn run(mut self, mut news: Receiver<NotifyInput>, around: DeliveryContext) {
         let (mut workers, mut queues) = (Vec::new(), Queues::new());
         for way in self.ways.iter() {
             let (queue, notices) = channel(QUEUE);
@@ -208,24 +215,24 @@ impl Teller {
             let due = self.gather.due().into_iter().chain(look).chain(left).min();
             tokio::select! {
                 heard = news.recv() => match heard {
-                    Some(News::Here(at_ms, fact)) => self.gather.told(Instant::now(), at_ms, fact),
-                    Some(News::Elsewhere(digests)) => self.elsewhere.heard(Instant::now(), digests),
+                    Some(NotifyInput::Here(at_ms, fact)) => self.gather.add(Instant::now(), at_ms, fact),
+                    Some(NotifyInput::Elsewhere(digests)) => self.elsewhere.record(Instant::now(), digests),
                     None => break,
                 },
                 () = async { sleep_until(due.unwrap_or_else(Instant::now)).await }, if due.is_some() => {
-                    self.tell(&queues).await;
+                    self.dispatch_due(&queues).await;
                     look = self.ledger.due(Instant::now());
                 }
             }
         }
         // On shutdown no status is available, and there is no time to wait for a peer.
         if let Some((began, batch)) = self.gather.take()
-            && let Some(telling) = self.ledger.judge(Now { at: Instant::now(), began }, batch, None)
+            && let Some(telling) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, None)
         {
             self.left.push((Instant::now(), telling));
         }
         for (_, telling) in std::mem::take(&mut self.left) {
-            self.hand_out(&telling, None, &queues);
+            self.dispatch(&telling, None, &queues);
         }
         drop(queues);
         for worker in workers {
@@ -234,43 +241,43 @@ impl Teller {
     }
 
     /// Dispatches the notifications that are due.
-    async fn tell(&mut self, queues: &Queues) {
+    async fn dispatch_due(&mut self, queues: &Queues) {
         let gathered = self.gather.due().filter(|due| *due <= Instant::now()).and_then(|_| self.gather.take());
         // Events are reported even if the status is unavailable.
         let status = self.status().await;
         let status = status.as_deref();
-        let (began, batch) = gathered.unwrap_or_else(|| (Instant::now(), Batch::default()));
-        if let Some(telling) = self.ledger.judge(Now { at: Instant::now(), began }, batch, status) {
-            let left = status.map(|status| turn::left(&telling, status)).unwrap_or_default();
+        let (began, batch) = gathered.unwrap_or_else(|| (Instant::now(), EventBatch::default()));
+        if let Some(telling) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, status) {
+            let left = status.map(|status| turn::send_delay(&telling, status)).unwrap_or_default();
             self.left.push((Instant::now() + left, telling));
         }
         let (due, left) = std::mem::take(&mut self.left).into_iter().partition(|(until, _)| *until <= Instant::now());
         self.left = left;
         for (_, telling) in due {
             if !self.elsewhere.covers(&telling) {
-                self.hand_out(&telling, status, queues);
+                self.dispatch(&telling, status, queues);
             }
         }
     }
 
-    fn hand_out(&self, telling: &Telling, status: Option<&Status>, queues: &Queues) {
-        let found = self.reach.found.borrow().told();
+    fn dispatch(&self, telling: &NotificationDraft, status: Option<&ClusterStatus>, queues: &Queues) {
+        let found = self.reach.found.borrow().snapshot();
         let notice = Arc::new(compose::notice(telling, status, &found, &self.words, wall_ms()));
         for (way, queue) in queues.iter().filter(|(way, _)| way.exists()) {
             if queue.try_send(Arc::clone(&notice)).is_err() {
                 let text = format!("{QUEUE} notifications are already queued for {way}; dropped: {}", notice.title);
                 // The channel closes when the process exits.
-                let _ = self.reach.reports.send(Report::Note { level: Level::Error, text });
+                let _ = self.reach.reports.send(TaskReport::Log { level: LogLevel::Error, text });
             }
         }
     }
 
-    async fn status(&self) -> Option<Box<Status>> {
+    async fn status(&self) -> Option<Box<ClusterStatus>> {
         let (reply, answer) = oneshot::channel();
-        let request = Request { ask: Ask::Status, who: "the notices".to_owned(), reply };
+        let request = HeartRequest { ask: ClusterRequest::Status, who: "the notices".to_owned(), reply };
         self.reach.asker.try_send(request).ok()?;
         match timeout(STATUS_WITHIN, answer).await {
-            Ok(Ok(Answer::Status(status))) => Some(status),
+            Ok(Ok(ClusterResponse::Status(status))) => Some(status),
             _ => None,
         }
     }

@@ -1,12 +1,12 @@
 //! The topic of an event. Rate limits and deduplication between nodes work per topic.
 
-use crate::hands::news::Fact;
+use crate::hands::news::ReportedEvent;
 use systole_core::readiness::Safeguard;
 use systole_core::{Event, GroupId, NodeName};
 
 /// The topic of an event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Subject {
+pub enum NotifyTopic {
     /// A group, by its key.
     Group(String),
     /// Any other topic that several nodes see, with a key that is the same on all of them.
@@ -19,33 +19,33 @@ pub enum Subject {
     HereOf(String, String),
 }
 
-impl Subject {
+impl NotifyTopic {
     /// Returns the topic of an event on node `me`.
-    pub fn of(fact: &Fact, me: &NodeName) -> Subject {
+    pub fn of(fact: &ReportedEvent, me: &NodeName) -> NotifyTopic {
         let event = match fact {
-            Fact::Event(event) => event,
-            Fact::Died(node) => return Subject::Here(node.to_string()),
-            Fact::Found(finding) | Fact::Mended(finding) => {
+            ReportedEvent::Event(event) => event,
+            ReportedEvent::Died(node) => return NotifyTopic::Here(node.to_string()),
+            ReportedEvent::Found(finding) | ReportedEvent::Resolved(finding) => {
                 let about = finding.about.identifier();
                 return match &finding.group {
-                    Some(key) => Subject::HereOf(key.clone(), about),
-                    None => Subject::Here(about),
+                    Some(key) => NotifyTopic::HereOf(key.clone(), about),
+                    None => NotifyTopic::Here(about),
                 };
             }
         };
         match event {
             Event::Group { key, .. }
-            | Event::BothHold { key, .. }
+            | Event::SplitBrain { key, .. }
             | Event::HeldDown { key, .. }
-            | Event::Wire { key, .. } => Subject::Group(key.clone()),
+            | Event::ArpProbe { key, .. } => NotifyTopic::Group(key.clone()),
             Event::LinkUp { node, link } | Event::LinkDead { node, link } => {
                 let (one, other) = if me < node { (me, node) } else { (node, me) };
-                Subject::Between(format!("{one} {other} {link}"))
+                NotifyTopic::Between(format!("{one} {other} {link}"))
             }
-            Event::Rule { .. } => Subject::Quorum,
-            Event::Safeguard { check } if check.safeguard == Safeguard::Quorum => Subject::Quorum,
-            Event::Safeguard { check } => Subject::Here(check.subject.clone()),
-            Event::PingDead { node } => Subject::Between(node.to_string()),
+            Event::Rule { .. } => NotifyTopic::Quorum,
+            Event::Safeguard { check } if check.safeguard == Safeguard::Quorum => NotifyTopic::Quorum,
+            Event::Safeguard { check } => NotifyTopic::Here(check.subject.clone()),
+            Event::PingDead { node } => NotifyTopic::Between(node.to_string()),
             Event::PeerState { node, .. }
             | Event::PeerDead { node, .. }
             | Event::PeerLeft { node }
@@ -53,11 +53,11 @@ impl Subject {
             | Event::PeerRestarting { node, .. }
             | Event::PeerRefused { node, .. }
             | Event::PeerDeaf { node, .. }
-            | Event::ConfigurationDiffers { node } => Subject::Here(node.to_string()),
-            Event::Carrier { interface, .. } => Subject::Here(interface.clone()),
-            Event::MediumOpen { link } | Event::MediumFailed { link, .. } => Subject::Here(link.to_string()),
-            Event::AlsoAnswers { address, .. } => Subject::Here(address.clone()),
-            _ => Subject::Here(String::new()),
+            | Event::ConfigurationDiffers { node } => NotifyTopic::Here(node.to_string()),
+            Event::Carrier { interface, .. } => NotifyTopic::Here(interface.clone()),
+            Event::MediumOpen { link } | Event::MediumFailed { link, .. } => NotifyTopic::Here(link.to_string()),
+            Event::AddressConflict { address, .. } => NotifyTopic::Here(address.clone()),
+            _ => NotifyTopic::Here(String::new()),
         }
     }
 
@@ -65,9 +65,11 @@ impl Subject {
     /// topic.
     pub fn digest(&self, state: &str) -> Option<u32> {
         match self {
-            Subject::Group(text) | Subject::Between(text) => Some(GroupId::of_key(&format!("{state} {text}")).0),
-            Subject::Quorum => Some(GroupId::of_key(&format!("{state} the quorum")).0),
-            Subject::Here(_) | Subject::HereOf(..) => None,
+            NotifyTopic::Group(text) | NotifyTopic::Between(text) => {
+                Some(GroupId::of_key(&format!("{state} {text}")).0)
+            }
+            NotifyTopic::Quorum => Some(GroupId::of_key(&format!("{state} the quorum")).0),
+            NotifyTopic::Here(_) | NotifyTopic::HereOf(..) => None,
         }
     }
 }

@@ -9,13 +9,15 @@ mod ways;
 
 use super::*;
 use crate::bridge::ToHeart;
-use crate::hands::asides::Aside;
+use crate::hands::asides::PeerMessage;
 use crate::hands::testing::{address, configuration};
 use crate::protocol::{Finding, FindingKind};
 use crate::samples;
 use std::sync::Mutex;
 use systole_core::output::GroupChange;
-use systole_core::{ClaimState, Elsewhere as Whereabouts, Event, Fitness, GroupId, LinkName, NodeName, NodeState};
+use systole_core::{
+    ClaimState, Event, Fitness, GroupId, LinkName, NodeName, NodeState, UnknownLocation as Whereabouts,
+};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::sleep;
 
@@ -31,26 +33,26 @@ fn group(change: GroupChange, why: &str) -> Event {
     Event::Group { group: GroupId::of_key(KEY), key: KEY.into(), change, why: why.into(), cause: None }
 }
 
-fn words(me: &str) -> Words {
+fn words(me: &str) -> EventFormatter {
     let mut configuration = configuration(vec![vec![address(KEY)]]);
     configuration.core.me = name(me);
     configuration.groups[0].name = Some("shop".into());
-    Words::new(&configuration)
+    EventFormatter::new(&configuration)
 }
 
 /// The notification task of one node, with a fake status and a test receiver.
-struct Node {
-    notices: Notices,
-    status: Arc<Mutex<Status>>,
-    heard: UnboundedReceiver<Notice>,
+struct NotifyFixture {
+    notices: Notifications,
+    status: Arc<Mutex<ClusterStatus>>,
+    heard: UnboundedReceiver<Notification>,
     to_others: UnboundedReceiver<ToHeart>,
-    found: watch::Sender<Picture>,
+    found: watch::Sender<OpenFindings>,
 }
 
 /// Creates a node of a cluster in which alpha runs the group shop.
-fn node(me: &str) -> Node {
+fn node(me: &str) -> NotifyFixture {
     let (ear, heard) = unbounded_channel();
-    let (asker, mut asked) = channel::<Request>(8);
+    let (asker, mut asked) = channel::<HeartRequest>(8);
     let mut status = samples::status();
     status.node = name(me);
     status.groups[0].name = Some("shop".into());
@@ -60,28 +62,28 @@ fn node(me: &str) -> Node {
     let says = Arc::clone(&status);
     tokio::spawn(async move {
         while let Some(request) = asked.recv().await {
-            let _ = request.reply.send(Answer::Status(Box::new(says.lock().unwrap().clone())));
+            let _ = request.reply.send(ClusterResponse::Status(Box::new(says.lock().unwrap().clone())));
         }
     });
     let (to_heart, to_others) = unbounded_channel();
     let other = if me == "alpha" { "beta" } else { "alpha" };
-    let found = watch::Sender::new(Picture::default());
-    let reach = Reach {
+    let found = watch::Sender::new(OpenFindings::default());
+    let reach = NotifyChannels {
         asker,
         found: found.subscribe(),
-        others: Others { nodes: vec![name(other)], to_heart },
+        others: PeerSender { nodes: vec![name(other)], to_heart },
         reports: unbounded_channel().0,
     };
-    let ways = Ways { all: Arc::new(vec![Way::Ear(ear)]), words: Arc::new(words(me)) };
-    Node { notices: Notices::start(ways, reach), status, heard, to_others, found }
+    let ways = Recipients { all: Arc::new(vec![Recipient::TestChannel(ear)]), words: Arc::new(words(me)) };
+    NotifyFixture { notices: Notifications::start(ways, reach), status, heard, to_others, found }
 }
 
-impl Node {
+impl NotifyFixture {
     fn told(&self, event: Event) {
-        self.notices.told(0, event.into());
+        self.notices.add_event(0, event.into());
     }
 
-    fn stands(&self, change: impl FnOnce(&mut Status)) {
+    fn stands(&self, change: impl FnOnce(&mut ClusterStatus)) {
         change(&mut self.status.lock().unwrap());
     }
 
@@ -92,21 +94,21 @@ impl Node {
 }
 
 /// Advances time while forwarding messages between the nodes.
-async fn pass(span: Duration, alpha: &mut Node, beta: &mut Node) {
+async fn pass(span: Duration, alpha: &mut NotifyFixture, beta: &mut NotifyFixture) {
     let end = Instant::now() + span;
     while Instant::now() < end {
         sleep(SECOND / 10).await;
         for (from, to) in [(&mut alpha.to_others, &beta.notices), (&mut beta.to_others, &alpha.notices)] {
             while let Ok(ToHeart::Lines { body, .. }) = from.try_recv() {
-                let Some(Aside::Told(digests)) = Aside::of(&body) else { panic!("{body:?}") };
-                to.told_elsewhere(digests);
+                let Some(PeerMessage::Notified(digests)) = PeerMessage::of(&body) else { panic!("{body:?}") };
+                to.delivered_by_peer(digests);
             }
         }
     }
 }
 
 /// Marks shop as down and failed on this node.
-fn fails(status: &mut Status) {
+fn fails(status: &mut ClusterStatus) {
     let group = &mut status.groups[0];
     (group.here, group.fitness) = (ClaimState::Idle, Fitness::Failed);
     group.owners.clear();
@@ -117,19 +119,19 @@ fn fails(status: &mut Status) {
     }
 }
 
-fn runs_on(status: &mut Status, node: &str) {
+fn runs_on(status: &mut ClusterStatus, node: &str) {
     let group = &mut status.groups[0];
     let here = if status.node == name(node) { ClaimState::Running } else { ClaimState::Idle };
     (group.here, group.fitness, group.elsewhere) = (here, Fitness::Fit, None);
     (group.owners, group.unfit) = (vec![name(node)], Vec::new());
 }
 
-fn dead(status: &mut Status) {
+fn dead(status: &mut ClusterStatus) {
     status.nodes.iter_mut().filter(|node| !node.me).for_each(|node| node.state = NodeState::Dead);
 }
 
 /// Returns the anchors of the troubleshooting links.
-fn links(notice: &Notice) -> Vec<&str> {
+fn links(notice: &Notification) -> Vec<&str> {
     notice.text.lines().filter_map(|line| Some(line.split_once("/troubleshooting.md#")?.1)).collect()
 }
 
@@ -164,7 +166,7 @@ async fn a_failover_is_one_notice_that_says_what_to_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
+async fn outage_always_leads_the_title() {
     let gone = || Event::PeerDead { node: name("alpha"), silent_ms: 10_000 };
     let mut beta = node("beta");
     beta.stands(|status| {
@@ -195,7 +197,7 @@ async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
     beta.told(silent("alpha", "eth0"));
     let full = Finding::new(FindingKind::DiskSpace, "the disk is full");
     beta.found.send_modify(|picture| assert!(picture.add(full.clone())));
-    beta.notices.told(0, Fact::Found(full));
+    beta.notices.add_event(0, ReportedEvent::Found(full));
     let notice = beta.heard.recv().await.unwrap();
     assert!(notice.title.starts_with("shop is down: "), "{}", notice.title);
     assert!(notice.troubles.contains(&"the disk is full".to_owned()), "{:?}", notice.troubles);
@@ -204,7 +206,7 @@ async fn what_nobody_serves_is_in_the_first_line_whatever_has_happened() {
 #[tokio::test(start_paused = true)]
 async fn a_daemon_that_died_was_not_stopped() {
     for (fact, title) in [
-        (Fact::Died(name("alpha")), "shop: taken over by beta, as the daemon of alpha died"),
+        (ReportedEvent::Died(name("alpha")), "shop: taken over by beta, as the daemon of alpha died"),
         (Event::PeerLeft { node: name("alpha") }.into(), "shop: taken over by beta, as alpha was stopped"),
     ] {
         let mut beta = node("beta");
@@ -212,14 +214,14 @@ async fn a_daemon_that_died_was_not_stopped() {
             dead(status);
             runs_on(status, "beta");
         });
-        beta.notices.told(0, fact);
+        beta.notices.add_event(0, fact);
         beta.told(group(GroupChange::Acquired, ""));
         assert_eq!(beta.heard.recv().await.unwrap().title, title);
     }
 }
 
 /// Lets both nodes fail to start shop every ten seconds.
-async fn in_vain(span: Duration, alpha: &mut Node, beta: &mut Node) {
+async fn fail_repeatedly(span: Duration, alpha: &mut NotifyFixture, beta: &mut NotifyFixture) {
     let end = Instant::now() + span;
     while Instant::now() < end {
         for node in [&*alpha, &*beta] {
@@ -232,23 +234,23 @@ async fn in_vain(span: Duration, alpha: &mut Node, beta: &mut Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_fails_everywhere_is_told_once_each_hour_and_holds_back_no_other_news() {
+async fn lasting_outage_is_reported_hourly_without_suppressing_other_topics() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
-    in_vain(10 * MINUTE, &mut alpha, &mut beta).await;
+    fail_repeatedly(10 * MINUTE, &mut alpha, &mut beta).await;
     let start = Finding {
         group: Some(KEY.into()),
         ..Finding::new(FindingKind::ServicePreflight.of("apache2"), "it could not be started")
     };
-    beta.notices.told(0, Fact::Found(start));
-    in_vain(10 * SECOND, &mut alpha, &mut beta).await;
+    beta.notices.add_event(0, ReportedEvent::Found(start));
+    fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
     let first = "shop is down: neither alpha nor beta can start it";
     assert_eq!((alpha.titles(), beta.titles()), (vec![first.to_owned()], vec![]));
 
-    beta.notices.told(0, Fact::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
-    in_vain(10 * SECOND, &mut alpha, &mut beta).await;
+    beta.notices.add_event(0, ReportedEvent::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
+    fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles().len(), beta.titles().len()), (0, 1));
 
-    in_vain(120 * MINUTE, &mut alpha, &mut beta).await;
+    fail_repeatedly(120 * MINUTE, &mut alpha, &mut beta).await;
     let told = alpha.titles();
     assert!(told.len() == 2 && told[0].starts_with("shop is down for 1 h: "), "{told:?}");
     assert!(beta.titles().is_empty());
@@ -257,7 +259,7 @@ async fn what_fails_everywhere_is_told_once_each_hour_and_holds_back_no_other_ne
     alpha.stands(|status| runs_on(status, "beta"));
     beta.stands(|status| runs_on(status, "beta"));
     pass(5 * SECOND, &mut alpha, &mut beta).await;
-    in_vain(10 * SECOND, &mut alpha, &mut beta).await;
+    fail_repeatedly(10 * SECOND, &mut alpha, &mut beta).await;
     alpha.stands(|status| runs_on(status, "beta"));
     beta.stands(|status| runs_on(status, "beta"));
     beta.told(group(GroupChange::Acquired, ""));
@@ -267,23 +269,23 @@ async fn what_fails_everywhere_is_told_once_each_hour_and_holds_back_no_other_ne
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_one_node_cannot_get_out_the_other_one_tells() {
+async fn peer_sends_what_this_node_cannot_deliver() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
     alpha.heard.close();
-    in_vain(MINUTE, &mut alpha, &mut beta).await;
+    fail_repeatedly(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_owners_are_told_with_how_long_it_was_and_what_to_do() {
+async fn split_brain_is_reported_with_duration_and_advice() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
     for (node, other) in [(&alpha, "beta"), (&beta, "alpha")] {
         node.stands(dead);
         node.told(Event::PeerDead { node: name(other), silent_ms: 3000 });
     }
     beta.stands(|status| runs_on(status, "beta"));
-    beta.notices.told(4000, group(GroupChange::Acquiring, "alpha is dead").into());
-    beta.notices.told(4000, group(GroupChange::Acquired, "alpha is dead").into());
+    beta.notices.add_event(4000, group(GroupChange::Acquiring, "alpha is dead").into());
+    beta.notices.add_event(4000, group(GroupChange::Acquired, "alpha is dead").into());
     pass(18 * SECOND, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles(), beta.titles().len()), (vec!["beta is dead; shop runs on alpha".to_owned()], 1));
 
@@ -291,8 +293,8 @@ async fn two_owners_are_told_with_how_long_it_was_and_what_to_do() {
         node.stands(|status| status.nodes.iter_mut().for_each(|node| node.state = NodeState::Active));
         node.stands(|status| runs_on(status, "beta"));
         let (group, key) = (GroupId::of_key(KEY), KEY.to_owned());
-        let both = Event::BothHold { group, key, node: name(other), we_keep: other == "alpha" };
-        node.notices.told(22_000, both.into());
+        let both = Event::SplitBrain { group, key, node: name(other), we_keep: other == "alpha" };
+        node.notices.add_event(22_000, both.into());
     }
     pass(MINUTE, &mut alpha, &mut beta).await;
     let notice = beta.heard.try_recv().unwrap();
@@ -303,7 +305,7 @@ async fn two_owners_are_told_with_how_long_it_was_and_what_to_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_was_announced_is_no_news_and_a_service_that_is_started_again_all_the_time_is_few() {
+async fn planned_restart_is_silent_and_restart_loop_is_rate_limited() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
     alpha.told(Event::PeerRestarting { node: name("beta"), within_ms: Some(30_000) });
     alpha.told(silent("beta", "eth0"));
@@ -348,8 +350,8 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
         systole_core::status::GroupStatus { left_failed: Some(key.clone()), key, owners: Vec::new(), ..group.clone() }
     };
     status.groups = (0..600).map(other).collect();
-    let found = crate::protocol::Found::default();
-    let notice = compose::notice(&Telling::default(), Some(&status), &found, &words("alpha"), 0);
+    let found = crate::protocol::NodeFindings::default();
+    let notice = compose::notice(&NotificationDraft::default(), Some(&status), &found, &words("alpha"), 0);
     assert!(notice.title.contains(" and 598 more are down"), "{}", notice.title);
     assert!(notice.text.contains("and 1170 more") && serde_json::to_string(&notice).unwrap().len() < 50_000);
 }

@@ -1,15 +1,15 @@
 //! Builds the title of a notification, which is all that many people read: the worst problems first, then the groups
 //! that moved.
 
-use super::gather::{Batch, Happened};
-use super::ledger::Telling;
-use crate::hands::news::{Fact, Weight, Words};
+use super::gather::{BatchedEvent, EventBatch};
+use super::ledger::NotificationDraft;
+use crate::hands::news::{EventFormatter, Importance, ReportedEvent};
 use crate::time::span;
-use crate::verdict::stands::{Stands, runs_beyond_reach, stands, why_down};
+use crate::verdict::stands::{GroupAvailability, availability, runs_beyond_reach, why_down};
 use std::collections::BTreeMap;
 use systole_core::output::GroupChange;
 use systole_core::status::GroupStatus;
-use systole_core::{Event, Fitness, NodeName, Status};
+use systole_core::{ClusterStatus, Event, Fitness, NodeName};
 
 /// The most clauses in a title, so that it fits on a phone.
 const PARTS: usize = 3;
@@ -17,7 +17,7 @@ const PARTS: usize = 3;
 const LONG_MS: u64 = 600_000;
 
 /// Builds the title, which is also the mail subject.
-pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> String {
+pub fn title(telling: &NotificationDraft, status: Option<&ClusterStatus>, words: &EventFormatter) -> String {
     let mut parts = Vec::new();
     let mut told: Vec<&str> = Vec::new();
     if let Some(status) = status {
@@ -30,7 +30,7 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
     let batch = &telling.batch;
     parts.extend(contested(batch).map(|address| format!("address conflict: two hosts answer for {address}")));
     for one in &batch.events {
-        let Fact::Event(Event::BothHold { key, .. }) = &one.fact else { continue };
+        let ReportedEvent::Event(Event::SplitBrain { key, .. }) = &one.fact else { continue };
         if !told.contains(&key.as_str()) {
             let lasted = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
             parts.push(format!("split brain: {} ran on both nodes{lasted}; compare the data", words.group(key)));
@@ -51,25 +51,30 @@ pub fn title(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
 
 /// Returns a service address with an unresolved conflict. This is the only sign of a split brain while each node
 /// considers the other dead.
-pub fn contested(batch: &Batch) -> Option<&String> {
+pub fn contested(batch: &EventBatch) -> Option<&String> {
     batch.events.iter().rev().find_map(|one| match &one.fact {
-        Fact::Event(Event::AlsoAnswers { address, over, .. }) => Some((!*over).then_some(address)),
+        ReportedEvent::Event(Event::AddressConflict { address, over, .. }) => Some((!*over).then_some(address)),
         _ => None,
     })?
 }
 
 /// Returns the active node of a group as " on beta", or an empty string.
-fn place(key: &str, status: Option<&Status>) -> String {
+fn place(key: &str, status: Option<&ClusterStatus>) -> String {
     let group = status.and_then(|status| status.groups.iter().find(|group| group.key == key));
     group.and_then(|group| group.owners.first()).map(|node| format!(" on {node}")).unwrap_or_default()
 }
 
 /// Describes the groups that are down, with one clause per reason.
-fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec<&'a str>) -> Vec<String> {
-    let is_down = |group: &&GroupStatus| match stands(group, &status.node) {
-        Stands::Served => false,
-        Stands::Tried => telling.down.contains_key(&group.key),
-        Stands::Down => true,
+fn down<'a>(
+    telling: &NotificationDraft,
+    status: &'a ClusterStatus,
+    words: &EventFormatter,
+    told: &mut Vec<&'a str>,
+) -> Vec<String> {
+    let is_down = |group: &&GroupStatus| match availability(group, &status.node) {
+        GroupAvailability::Served => false,
+        GroupAvailability::InTransition => telling.down.contains_key(&group.key),
+        GroupAvailability::Down => true,
     };
     let mut by_reason: BTreeMap<String, Vec<&'a str>> = BTreeMap::new();
     for group in status.groups.iter().filter(is_down) {
@@ -89,12 +94,12 @@ fn down<'a>(telling: &Telling, status: &'a Status, words: &Words, told: &mut Vec
 }
 
 /// Describes the groups that started on this node, and why.
-fn moved(telling: &Telling, told: &[&str], words: &Words) -> Option<String> {
+fn moved(telling: &NotificationDraft, told: &[&str], words: &EventFormatter) -> Option<String> {
     let (batch, me) = (&telling.batch, &words.me);
     let mut keys: Vec<&str> = Vec::new();
     let mut failed = false;
-    for Happened { fact, .. } in &batch.events {
-        let Fact::Event(Event::Group { key, change, .. }) = fact else { continue };
+    for BatchedEvent { fact, .. } in &batch.events {
+        let ReportedEvent::Event(Event::Group { key, change, .. }) = fact else { continue };
         keys.retain(|known| known != key);
         match change {
             GroupChange::Acquired if !told.contains(&key.as_str()) => keys.push(key),
@@ -111,16 +116,16 @@ fn moved(telling: &Telling, told: &[&str], words: &Words) -> Option<String> {
 }
 
 /// Describes the first node that was lost in this batch.
-fn gone(telling: &Telling) -> Option<&String> {
+fn gone(telling: &NotificationDraft) -> Option<&String> {
     telling.batch.events.iter().find_map(|one| telling.gone.get(one.gone()?))
 }
 
 /// Returns the title when no group has moved or is down.
-fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> String {
+fn otherwise(telling: &NotificationDraft, status: Option<&ClusterStatus>, words: &EventFormatter) -> String {
     let batch = &telling.batch;
-    let lasts = |one: &Happened| batch.end_of(one).is_none();
+    let lasts = |one: &BatchedEvent| batch.end_of(one).is_none();
     if let Some(gone) = gone(telling)
-        && batch.news().any(|one| one.gone().is_some() && lasts(one))
+        && batch.notable().any(|one| one.gone().is_some() && lasts(one))
     {
         let groups = || status.into_iter().flat_map(|status| &status.groups);
         let run_on = |node: &NodeName| {
@@ -134,17 +139,19 @@ fn otherwise(telling: &Telling, status: Option<&Status>, words: &Words) -> Strin
         return format!("{gone}{places}");
     }
     // Pick the earliest of the worst unresolved events. For a resolved problem, show its resolution.
-    let worst = batch.events.iter().rev().max_by_key(|one| (one.weight > Weight::Detail, lasts(one), one.weight));
+    let worst = batch.events.iter().rev().max_by_key(|one| (one.weight > Importance::Detail, lasts(one), one.weight));
     match worst.map(|one| batch.end_of(one).unwrap_or(one)) {
         // Findings say "this node", so add its name.
-        Some(Happened { fact: Fact::Found(_) | Fact::Mended(_), text, .. }) => format!("{}: {text}", words.me),
+        Some(BatchedEvent { fact: ReportedEvent::Found(_) | ReportedEvent::Resolved(_), text, .. }) => {
+            format!("{}: {text}", words.me)
+        }
         Some(one) => one.text.clone(),
         None => String::new(),
     }
 }
 
 /// Joins the display names of groups, abbreviating a long list. Returns `None` for an empty one.
-fn several(keys: &[&str], words: &Words) -> Option<String> {
+fn several(keys: &[&str], words: &EventFormatter) -> Option<String> {
     let names: Vec<&str> = keys.iter().map(|key| words.group(key)).collect();
     match &names[..] {
         [] => None,

@@ -1,14 +1,14 @@
 //! Chooses the sections of the troubleshooting page that a notification links to.
 
-use super::gather::Batch;
+use super::gather::EventBatch;
 use crate::exit;
-use crate::hands::news::Fact;
+use crate::hands::news::ReportedEvent;
 use crate::protocol::FindingKind;
 use std::path::{Path, PathBuf};
-use systole_core::output::{CopyChange, FenceStep, GroupChange};
+use systole_core::output::{FenceStep, GroupChange, ReplicationChange};
 use systole_core::readiness::Safeguard;
-use systole_core::status::Partition;
-use systole_core::{Event, Rule, Status};
+use systole_core::status::PartitionStatus;
+use systole_core::{ClusterStatus, Event, QuorumRule};
 
 /// The page below the installation prefix. There is no public web site to link to.
 const PAGE: &str = "share/doc/systole/docs/troubleshooting.md";
@@ -47,19 +47,19 @@ impl HelpSection {
     }
 
     /// Returns `None` if the fact is not a problem.
-    fn of_fact(fact: &Fact) -> Option<Self> {
+    fn of_fact(fact: &ReportedEvent) -> Option<Self> {
         match fact {
-            Fact::Event(event) => Self::of_event(event),
-            Fact::Died(_) => Some(Self::NodeDead),
-            Fact::Found(finding) => Some(Self::of_finding(finding.about.kind)),
-            Fact::Mended(_) => None,
+            ReportedEvent::Event(event) => Self::of_event(event),
+            ReportedEvent::Died(_) => Some(Self::NodeDead),
+            ReportedEvent::Found(finding) => Some(Self::of_finding(finding.about.kind)),
+            ReportedEvent::Resolved(_) => None,
         }
     }
 
     fn of_event(event: &Event) -> Option<Self> {
         use GroupChange::{Blocked, Failed, LeftFailed, Refused, Restarting, Unfit};
         Some(match event {
-            Event::BothHold { .. } | Event::AlsoAnswers { over: false, .. } => Self::SplitBrain,
+            Event::SplitBrain { .. } | Event::AddressConflict { over: false, .. } => Self::SplitBrain,
             Event::Group { change: Refused, .. } => Self::ServiceDown,
             Event::Group { change: Restarting | Unfit | LeftFailed | Failed | Blocked, .. }
             | Event::ShutdownIncomplete { .. } => Self::ServiceFails,
@@ -72,8 +72,10 @@ impl HelpSection {
             | Event::MediumFailed { .. }
             | Event::Carrier { carrier: false, .. }
             | Event::PingDead { .. } => Self::LinkDown,
-            Event::Copy { change: CopyChange::Alone | CopyChange::Overridden, .. } => Self::Replica,
-            Event::Rule { rule, .. } if *rule != Rule::Majority => Self::WitnessOrFence,
+            Event::Replication { change: ReplicationChange::Alone | ReplicationChange::Overridden, .. } => {
+                Self::Replica
+            }
+            Event::Rule { rule, .. } if *rule != QuorumRule::Majority => Self::WitnessOrFence,
             Event::StoreRolledBack { .. } | Event::Fence { step: FenceStep::Failed { .. }, .. } => Self::WitnessOrFence,
             Event::Safeguard { check } if !check.is_healthy() => match check.safeguard {
                 Safeguard::Quorum | Safeguard::Fence | Safeguard::FenceLimit => Self::WitnessOrFence,
@@ -101,14 +103,14 @@ impl HelpSection {
 }
 
 /// Returns the sections for the unresolved problems in `batch` and `status`. `exit_status` is that of `systole status`.
-pub fn sections(batch: &Batch, status: Option<&Status>, exit_status: Option<u8>) -> Vec<HelpSection> {
-    let unresolved = batch.news().filter(|event| batch.end_of(event).is_none());
+pub fn sections(batch: &EventBatch, status: Option<&ClusterStatus>, exit_status: Option<u8>) -> Vec<HelpSection> {
+    let unresolved = batch.notable().filter(|event| batch.end_of(event).is_none());
     let mut sections: Vec<_> = unresolved.filter_map(|event| HelpSection::of_fact(&event.fact)).collect();
     for group in status.into_iter().flat_map(|status| &status.groups) {
         if group.owners.len() > 1 {
             sections.push(HelpSection::SplitBrain);
         }
-        if matches!(group.partition, Some(Partition::NoQuorum { .. })) {
+        if matches!(group.partition, Some(PartitionStatus::NoQuorum { .. })) {
             sections.push(HelpSection::NoQuorum);
         }
     }
@@ -143,7 +145,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::HelpSection::{self, *};
     use super::PAGE;
-    use crate::hands::news::{Fact, Weight, Words};
+    use crate::hands::news::{EventFormatter, Importance, ReportedEvent};
     use crate::hands::testing::configuration;
     use std::fs::read_to_string;
 
@@ -179,11 +181,11 @@ mod tests {
 
     #[test]
     fn every_event_that_needs_action_has_a_section() {
-        let words = Words::new(&configuration(vec![]));
+        let words = EventFormatter::new(&configuration(vec![]));
         let events = include_str!("../news/snapshots/events.txt").lines().filter(|line| line.starts_with('{'));
         let problems: Vec<_> = events
-            .map(|line| Fact::Event(serde_json::from_str(line).unwrap()))
-            .filter(|fact| matches!(words.of(fact), Some((Weight::Trouble, _))))
+            .map(|line| ReportedEvent::Event(serde_json::from_str(line).unwrap()))
+            .filter(|fact| matches!(words.of(fact), Some((Importance::Problem, _))))
             .collect();
         assert!(!problems.is_empty());
         for fact in problems {

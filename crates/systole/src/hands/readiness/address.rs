@@ -7,14 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use systole_config::{AddressSpec, Group};
-use systole_core::readiness::service::{MISSES, ProbeSeries, ProvenTargets, Response, Results, Target};
-use systole_core::readiness::{Check, Health};
+use systole_config::{AddressSpec, ResourceGroup};
+use systole_core::readiness::service::{
+    MISSES, ProbeSeries, ProvenTargets, ServiceResponse, ServiceResults, ServiceTarget,
+};
+use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
 use systole_core::{GroupId, NodeName};
 use tokio::time::Instant;
 
 /// The result by which a standby reports that it has lost its own address in the service's subnet.
-const OWN_ADDRESS_LOST: (Target, Response) = (Target::Address, Response::Unsent);
+const OWN_ADDRESS_LOST: (ServiceTarget, ServiceResponse) = (ServiceTarget::Address, ServiceResponse::Unsent);
 
 /// The state of the service probe for one service address.
 #[derive(Debug)]
@@ -31,7 +33,7 @@ pub struct ServiceAddress {
     /// The time that the group's services have for their start.
     pub start_timeout: Duration,
     /// `None` while the group moves, is down or is in maintenance.
-    pub run: Option<Run>,
+    pub run: Option<ServicePeriod>,
     /// The last `Ports` message. It may arrive before this node's next round sees the move.
     request: Option<(NodeName, u64, BTreeSet<u16>)>,
     /// Whether a peer has sent a probe message. Older versions neither probe nor list their ports.
@@ -42,19 +44,19 @@ pub struct ServiceAddress {
 
 /// A period in which the group runs on one node without interruption.
 #[derive(Debug)]
-pub struct Run {
+pub struct ServicePeriod {
     pub active: NodeName,
     pub length: Duration,
     id: u64,
     series: ProbeSeries,
     /// The results by standby. The active node has those of its peers, and a standby has its own.
-    views: BTreeMap<NodeName, View>,
+    views: BTreeMap<NodeName, StandbyResults>,
 }
 
 /// The latest results of one standby.
 #[derive(Debug)]
-struct View {
-    results: Results,
+struct StandbyResults {
+    results: ServiceResults,
     neighbour: Option<IpAddr>,
     at: Instant,
 }
@@ -62,7 +64,7 @@ struct View {
 impl ServiceAddress {
     /// Creates the state from what earlier incarnations have persisted.
     pub fn new(
-        group: &Group,
+        group: &ResourceGroup,
         label: &str,
         spec: AddressSpec,
         proven: ProvenTargets,
@@ -95,7 +97,7 @@ impl ServiceAddress {
             (Some(run), Some((active, length))) if run.active == *active && run.length <= length => run.length = length,
             (_, Some((active, length))) => {
                 let (id, series, views) = (RandomState::new().hash_one(0_u8), ProbeSeries::default(), BTreeMap::new());
-                (self.run, self.due) = (Some(Run { active: active.clone(), length, id, series, views }), 0);
+                (self.run, self.due) = (Some(ServicePeriod { active: active.clone(), length, id, series, views }), 0);
             }
             (_, None) => self.run = None,
         }
@@ -111,8 +113,8 @@ impl ServiceAddress {
     /// Returns the ports that have answered a probe.
     pub fn proven_ports(&self) -> impl Iterator<Item = u16> {
         self.proven.targets().filter_map(|target| match target {
-            Target::Port(port) => Some(port),
-            Target::Address => None,
+            ServiceTarget::Port(port) => Some(port),
+            ServiceTarget::Address => None,
         })
     }
 
@@ -140,11 +142,11 @@ impl ServiceAddress {
 
     /// Returns the responses to record while this node has no address of its own in the subnet. They are empty if it
     /// has never been able to probe, which is a supported set-up.
-    pub fn responses_without_own_address(&self) -> Results {
+    pub fn responses_without_own_address(&self) -> ServiceResults {
         if !self.has_probed {
-            return Results::new();
+            return ServiceResults::new();
         }
-        let ports = self.proven_ports().map(|port| (Target::Port(port), Response::Unsent));
+        let ports = self.proven_ports().map(|port| (ServiceTarget::Port(port), ServiceResponse::Unsent));
         std::iter::once(OWN_ADDRESS_LOST).chain(ports).collect()
     }
 
@@ -161,31 +163,37 @@ impl ServiceAddress {
             ProbeMessage::Results { run, results, neighbour, .. } => {
                 if let Some(run) = self.run.as_mut().filter(|current| current.id == run) {
                     self.proven.learn(&results, &run.active);
-                    run.views.insert(from.clone(), View { results, neighbour, at: Instant::now() });
+                    run.views.insert(from.clone(), StandbyResults { results, neighbour, at: Instant::now() });
                 }
             }
         }
     }
 
     /// Records one probe by this node, unless `responses` is empty. Returns the message for the active node.
-    pub fn record(&mut self, me: &NodeName, responses: &Results, neighbour: Option<IpAddr>) -> Option<ProbeMessage> {
+    pub fn record(
+        &mut self,
+        me: &NodeName,
+        responses: &ServiceResults,
+        neighbour: Option<IpAddr>,
+    ) -> Option<ProbeMessage> {
         if responses.is_empty() {
             return None;
         }
         let run = self.run.as_mut()?;
-        run.series.retain(|target| responses.iter().any(|(probed, _)| target == *probed || target == Target::Address));
+        run.series
+            .retain(|target| responses.iter().any(|(probed, _)| target == *probed || target == ServiceTarget::Address));
         responses.iter().for_each(|(target, response)| run.series.record(*target, *response));
-        self.has_probed |= responses.contains(&(Target::Address, Response::Open));
+        self.has_probed |= responses.contains(&(ServiceTarget::Address, ServiceResponse::Open));
         let results = run.series.results();
         self.proven.learn(&results, &run.active);
-        run.views.insert(me.clone(), View { results: results.clone(), neighbour, at: Instant::now() });
+        run.views.insert(me.clone(), StandbyResults { results: results.clone(), neighbour, at: Instant::now() });
         let (_, id, _) = self.request.as_ref().filter(|(from, ..)| *from == run.active)?;
         Some(ProbeMessage::Results { ip: self.spec.ip, run: *id, results, neighbour })
     }
 
     /// The longest run of failed probes among the targets that count.
     pub fn misses(&self) -> u32 {
-        let of_run = |run: &Run| self.proven.targets().map(|target| run.series.misses(target)).max();
+        let of_run = |run: &ServicePeriod| self.proven.targets().map(|target| run.series.misses(target)).max();
         self.run.as_ref().and_then(of_run).unwrap_or(0)
     }
 
@@ -194,18 +202,18 @@ impl ServiceAddress {
         (1..MISSES).contains(&self.misses())
     }
 
-    fn views(&self) -> impl Iterator<Item = (&NodeName, &View)> {
+    fn views(&self) -> impl Iterator<Item = (&NodeName, &StandbyResults)> {
         self.run.iter().flat_map(|run| &run.views).filter(|(_, view)| !view.results.is_empty())
     }
 
-    fn failures(&self) -> Results {
+    fn failures(&self) -> ServiceResults {
         self.views().flat_map(|(_, view)| self.proven.failures(&view.results)).collect()
     }
 
     /// Does any port that counts still answer?
     pub fn has_open_port(&self) -> bool {
         let failures = self.failures();
-        self.proven_ports().any(|port| failures.iter().all(|(target, _)| *target != Target::Port(port)))
+        self.proven_ports().any(|port| failures.iter().all(|(target, _)| *target != ServiceTarget::Port(port)))
     }
 
     /// Forgets the failing targets, and returns whether there were any.
@@ -230,21 +238,21 @@ impl ServiceAddress {
     }
 
     /// Returns the worst result of any standby.
-    pub fn check(&self) -> Option<Check> {
+    pub fn check(&self) -> Option<SafeguardCheck> {
         if !self.counts() {
             return None;
         }
         let judged = self.views().map(|(_, view)| (self.proven.health(&view.results), view));
-        let (health, view) =
-            judged.max_by_key(|(health, _)| (*health == Health::Failed, *health == Health::Unknown))?;
-        Some(Check::of_service(health, self.problem(), Some(ms(view.at.elapsed()))))
+        let (health, view) = judged
+            .max_by_key(|(health, _)| (*health == SafeguardHealth::Failed, *health == SafeguardHealth::Unknown))?;
+        Some(SafeguardCheck::of_service(health, self.problem(), Some(ms(view.at.elapsed()))))
     }
 
     /// Returns the result for `systole drill`, or `None` if the address is not probed.
     pub fn outcome(&self, me: &NodeName) -> Option<ProbedAddress> {
         let active = self.run.as_ref().map(|run| run.active.clone());
         let is_starting = self.run.as_ref().is_some_and(|run| run.length < self.start_timeout)
-            && self.failures().iter().all(|(_, response)| *response == Response::Refused);
+            && self.failures().iter().all(|(_, response)| *response == ServiceResponse::Refused);
         let outcome = match self.problem() {
             Some(why) if is_starting => ProbeOutcome::NotOpenYet(why),
             Some(why) => ProbeOutcome::Unreachable(why),
@@ -272,7 +280,7 @@ impl ServiceAddress {
                  subnet. Restore the address. If it was removed on purpose: systole cleanup {ip}"
             ));
         }
-        let Target::Port(port) = target else {
+        let ServiceTarget::Port(port) = target else {
             let cause = match neighbour {
                 Some(host) => format!("{host} does answer, so check the switch port and the VLAN of {active}"),
                 None => format!(
@@ -284,10 +292,10 @@ impl ServiceAddress {
         };
         let at = SocketAddr::new(ip, port);
         let cause = match response {
-            Response::Unsent => {
+            ServiceResponse::Unsent => {
                 return Some(format!("{prober} cannot send its probe to {at}: check its outgoing firewall rules"));
             }
-            Response::Refused => "refuses connections; check where the service listens".to_owned(),
+            ServiceResponse::Refused => "refuses connections; check where the service listens".to_owned(),
             _ => format!("does not answer {prober}; check the firewall and the routes (ip rule) of {active}"),
         };
         Some(format!(

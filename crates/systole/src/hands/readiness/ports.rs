@@ -1,8 +1,8 @@
 //! Finds the TCP ports of a group: those bound to its address, and the wildcard ports of its own processes. Unrelated
 //! listeners such as sshd also answer at a service address, and must be excluded.
 
-use crate::hands::executor::Runner;
-use crate::machine::family::Kin;
+use crate::hands::executor::GroupRunner;
+use crate::machine::family::ProcessStat;
 use crate::machine::listening;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -27,7 +27,7 @@ pub struct RunningService {
 
 impl RunningService {
     /// Returns the services of a group that should be running on this node.
-    pub fn all_of(runner: &Runner) -> impl Iterator<Item = RunningService> {
+    pub fn all_of(runner: &GroupRunner) -> impl Iterator<Item = RunningService> {
         let running = runner.agents().filter(|(_, agent)| runner.is_held() || agent.is_warm());
         running.map(|(at, agent)| RunningService {
             word: agent.word.clone(),
@@ -36,7 +36,7 @@ impl RunningService {
         })
     }
 
-    fn evidence_for(&self, process: &Process) -> Option<Ownership> {
+    fn evidence_for(&self, process: &CandidateProcess) -> Option<Ownership> {
         let is_unit = |part: &str| {
             let unit = part.strip_suffix(".service").and_then(|unit| unit.strip_prefix(self.name.as_str()));
             unit.is_some_and(|instance| instance.is_empty() || instance.starts_with('@'))
@@ -65,7 +65,7 @@ enum Ownership {
 }
 
 #[derive(Debug)]
-struct Process {
+struct CandidateProcess {
     name: String,
     cgroup: String,
     in_our_cgroup: bool,
@@ -73,7 +73,7 @@ struct Process {
 }
 
 #[derive(Debug, Clone)]
-struct Listener {
+struct ListeningSocket {
     at: SocketAddr,
     socket: String,
     /// The services with the best claim to it, as haresources spells them.
@@ -84,16 +84,16 @@ struct Listener {
 
 /// The listening sockets of this machine.
 #[derive(Debug, Clone, Default)]
-pub struct Listeners(Vec<Listener>);
+pub struct ListeningSockets(Vec<ListeningSocket>);
 
-impl Listeners {
+impl ListeningSockets {
     /// Reads /proc, which blocks. Processes are searched only if there is a new socket, or if `after_start`.
-    pub fn scan(&self, services: &[RunningService], after_start: bool) -> Listeners {
+    pub fn scan(&self, services: &[RunningService], after_start: bool) -> ListeningSockets {
         let listener = |(at, inode): (SocketAddr, String)| {
             let socket = format!("socket:[{inode}]");
             let before = self.0.iter().find(|before| before.socket == socket);
             let owners = before.map(|before| before.owners.clone()).unwrap_or_default();
-            Listener { at, socket, owners, lasts: after_start || before.is_some() }
+            ListeningSocket { at, socket, owners, lasts: after_start || before.is_some() }
         };
         let mut all: Vec<_> = listening::listeners().filter(|(at, _)| at.port() < EPHEMERAL).map(listener).collect();
         if all.iter().any(|listener| after_start || !listener.lasts) {
@@ -103,13 +103,13 @@ impl Listeners {
                 listener.owners = owners(services, &holders.map(|(process, _)| process).collect::<Vec<_>>());
             }
         }
-        Listeners(all)
+        ListeningSockets(all)
     }
 
     /// The ports of a group at one of its addresses. A socket that may be another group's, or has `monitor=off`, is left out.
-    pub fn ports(&self, runner: &Runner, ip: IpAddr) -> BTreeSet<u16> {
-        let is_ours = |word: &String| runner.agents().any(|(_, agent)| agent.word == *word && agent.is_watched());
-        let belongs = |Listener { at, owners, lasts, .. }: &&Listener| {
+    pub fn ports(&self, runner: &GroupRunner, ip: IpAddr) -> BTreeSet<u16> {
+        let is_ours = |word: &String| runner.agents().any(|(_, agent)| agent.word == *word && agent.is_monitored());
+        let belongs = |ListeningSocket { at, owners, lasts, .. }: &&ListeningSocket| {
             let is_wildcard = at.ip().is_unspecified() && (at.is_ipv6() || ip.is_ipv4());
             *lasts && owners.iter().all(is_ours) && (at.ip() == ip || is_wildcard && !owners.is_empty())
         };
@@ -117,26 +117,27 @@ impl Listeners {
     }
 
     /// The addresses at which a service of the group listens on that port.
-    pub fn places(&self, runner: &Runner, port: u16) -> Vec<SocketAddr> {
-        let is_ours = |listener: &&Listener| runner.agents().any(|(_, agent)| listener.owners.contains(&agent.word));
+    pub fn places(&self, runner: &GroupRunner, port: u16) -> Vec<SocketAddr> {
+        let is_ours =
+            |listener: &&ListeningSocket| runner.agents().any(|(_, agent)| listener.owners.contains(&agent.word));
         self.0.iter().filter(is_ours).map(|listener| listener.at).filter(|at| at.port() == port).collect()
     }
 }
 
 /// The processes that may belong to one of the services, each with its sockets.
-fn processes(services: &[RunningService]) -> Vec<(Process, BTreeSet<String>)> {
+fn processes(services: &[RunningService]) -> Vec<(CandidateProcess, BTreeSet<String>)> {
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default().trim_end().to_owned();
     let our_cgroup = read("/proc/self/cgroup".to_owned());
-    let of_service = |Kin { pid, started, .. }| {
+    let of_service = |ProcessStat { pid, started, .. }| {
         let (name, cgroup) = (read(format!("/proc/{pid}/comm")), read(format!("/proc/{pid}/cgroup")));
-        let process = Process { name, in_our_cgroup: cgroup == our_cgroup, cgroup, started };
+        let process = CandidateProcess { name, in_our_cgroup: cgroup == our_cgroup, cgroup, started };
         services.iter().find_map(|service| service.evidence_for(&process))?;
         Some((process, listening::open_files(pid).collect()))
     };
-    Kin::all().into_iter().filter_map(of_service).collect()
+    ProcessStat::all().into_iter().filter_map(of_service).collect()
 }
 
-fn owners(services: &[RunningService], holders: &[&Process]) -> BTreeSet<String> {
+fn owners(services: &[RunningService], holders: &[&CandidateProcess]) -> BTreeSet<String> {
     let evidence = |service: &RunningService| holders.iter().filter_map(|process| service.evidence_for(process)).max();
     let best = services.iter().filter_map(evidence).max();
     services.iter().filter(|service| best.is_some() && evidence(service) == best).map(|s| s.word.clone()).collect()
@@ -157,7 +158,7 @@ fn a_socket_belongs_to_the_service_with_the_best_evidence() {
         ("sshd", "systoled", 3, &[]),
     ] {
         let cgroup = format!("0::/system.slice/{unit}.service");
-        let process = Process { name: name.to_owned(), cgroup, in_our_cgroup: unit == "systoled", started };
+        let process = CandidateProcess { name: name.to_owned(), cgroup, in_our_cgroup: unit == "systoled", started };
         assert_eq!(Vec::from_iter(owners(&services, &[&process])), expected, "{process:?}");
     }
 }

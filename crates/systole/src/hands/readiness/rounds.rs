@@ -2,29 +2,29 @@
 //! failover.
 
 use super::Readiness;
-use super::ports::{Listeners, RunningService};
+use super::ports::{ListeningSockets, RunningService};
 use super::standby::StandbyChecks;
-use crate::hands::asides::{Aside, Others};
-use crate::hands::asks::Request;
-use crate::hands::executor::Runner;
+use crate::hands::asides::{PeerMessage, PeerSender};
+use crate::hands::asks::HeartRequest;
+use crate::hands::executor::GroupRunner;
 use crate::hands::network::{CannotProbe, ServiceProbe};
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::ProbeMessage;
-use crate::timer::Timer;
+use crate::timer::FixedTimer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_core::readiness::service::{self, Response, Target};
+use systole_core::readiness::service::{self, ServiceResponse, ServiceTarget};
 use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{Answer, Ask, ClaimState, GroupId, Input, NodeName, NodeState, Status};
+use systole_core::{ClaimState, ClusterRequest, ClusterResponse, ClusterStatus, GroupId, Input, NodeName, NodeState};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep_until};
 
-const ROUND: Timer = Timer::new("readiness-round", service::ROUND);
+const ROUND: FixedTimer = FixedTimer::new("readiness-round", service::ROUND);
 /// A healthy address is probed once in this many rounds, which stays below `ufw limit` (six connections in 30 s).
 const HEALTHY_ROUNDS: u32 = 4;
 /// Addresses in one round. Each may cost an ARP request, and switches limit those.
@@ -41,28 +41,28 @@ const LISTENS_WITHIN: Duration = Duration::from_secs(60);
 const MESSAGES_PER_DATAGRAM: usize = 2;
 
 /// The state of the periodic task.
-pub struct Rounds {
+pub struct ProbeRounds {
     readiness: Readiness,
-    runners: BTreeMap<GroupId, Arc<Runner>>,
-    heart: Sender<Request>,
+    runners: BTreeMap<GroupId, Arc<GroupRunner>>,
+    heart: Sender<HeartRequest>,
     services: Arc<BTreeSet<IpAddr>>,
     keepalive: Duration,
     length: Duration,
     number: u64,
-    listeners: Listeners,
+    listeners: ListeningSockets,
     standby: StandbyChecks,
 }
 
-impl Rounds {
+impl ProbeRounds {
     /// Chooses the length of a round from the number of groups.
     pub fn new(
         readiness: Readiness,
         configuration: &Configuration,
-        runners: Vec<Arc<Runner>>,
-        heart: Sender<Request>,
-    ) -> Rounds {
+        runners: Vec<Arc<GroupRunner>>,
+        heart: Sender<HeartRequest>,
+    ) -> ProbeRounds {
         let length = ROUND.get() * u32::try_from(1 + runners.len() / GROUPS_PER_ROUND).unwrap_or(1);
-        Rounds {
+        ProbeRounds {
             readiness,
             runners: runners.into_iter().map(|runner| (runner.id, runner)).collect(),
             heart,
@@ -70,7 +70,7 @@ impl Rounds {
             keepalive: configuration.core.timing.keepalive(),
             length,
             number: 0,
-            listeners: Listeners::default(),
+            listeners: ListeningSockets::default(),
             standby: StandbyChecks::new(length * HEALTHY_ROUNDS),
         }
     }
@@ -91,14 +91,17 @@ impl Rounds {
         }
     }
 
-    async fn status(&self) -> Option<Box<Status>> {
+    async fn status(&self) -> Option<Box<ClusterStatus>> {
         let (reply, answer) = oneshot::channel();
-        self.heart.send(Request { ask: Ask::Status, who: "the service probe".to_owned(), reply }).await.ok()?;
-        if let Answer::Status(status) = answer.await.ok()? { status.hands.then_some(status) } else { None }
+        self.heart
+            .send(HeartRequest { ask: ClusterRequest::Status, who: "the service probe".to_owned(), reply })
+            .await
+            .ok()?;
+        if let ClusterResponse::Status(status) = answer.await.ok()? { status.hands.then_some(status) } else { None }
     }
 
     /// Tells each address where its group runs.
-    fn follow(&self, status: &Status) {
+    fn follow(&self, status: &ClusterStatus) {
         let cycle = u32::try_from(self.services.len().div_ceil(ADDRESSES)).unwrap_or(1).max(HEALTHY_ROUNDS);
         let lifetime = self.length.max(service::ROUND) * cycle * LIFETIME_PROBES;
         for (group, runner) in self.groups(status) {
@@ -114,18 +117,18 @@ impl Rounds {
         }
     }
 
-    fn groups<'a>(&self, status: &'a Status) -> Vec<(&'a GroupStatus, Arc<Runner>)> {
+    fn groups<'a>(&self, status: &'a ClusterStatus) -> Vec<(&'a GroupStatus, Arc<GroupRunner>)> {
         status.groups.iter().filter_map(|group| Some((group, Arc::clone(self.runners.get(&group.group)?)))).collect()
     }
 
-    fn check_standby(&mut self, status: &Status) {
+    fn check_standby(&mut self, status: &ClusterStatus) {
         let is_standby = |group: &GroupStatus| {
             let may_run_here = group.only_on.is_empty() || group.only_on.contains(&status.node);
             may_run_here && group.here == ClaimState::Idle && !is_maintained(group, status)
         };
         let groups = self.groups(status).into_iter().map(|(group, runner)| (runner, is_standby(group)));
         let groups: Vec<_> = groups.collect();
-        let ports = |runner: &Runner| {
+        let ports = |runner: &GroupRunner| {
             let evidence = self.readiness.evidence.lock();
             let addresses = evidence.addresses.values().filter(|address| address.group == runner.id);
             addresses
@@ -150,7 +153,7 @@ impl Rounds {
     }
 
     /// Probes the due addresses that run on peers, and returns the results to send.
-    async fn probe(&self, status: &Status) -> Vec<ProbeMessage> {
+    async fn probe(&self, status: &ClusterStatus) -> Vec<ProbeMessage> {
         // A peer whose heartbeats are late may be dead. That is a failover, and no fault of the service.
         let late = self.keepalive * 2 + service::ROUND / 2;
         let is_punctual = |peer: &&NodeStatus| peer.last_beat_ms.is_some_and(|ms| Duration::from_millis(ms) < late);
@@ -175,7 +178,7 @@ impl Rounds {
             let has_missed = address.misses() > 0;
             probes.spawn(async move {
                 let responses = probe.run(&ports).await;
-                let is_lost = has_missed && !responses.contains(&(Target::Address, Response::Open));
+                let is_lost = has_missed && !responses.contains(&(ServiceTarget::Address, ServiceResponse::Open));
                 (ip, responses, if is_lost { probe.answering_neighbour().await } else { None })
             });
         }
@@ -214,7 +217,7 @@ impl Rounds {
 
     /// Reports a port that refuses connections after a move as a failed start: at once if the service listens on
     /// another address, otherwise after its start timeout.
-    fn fail_start(&self, runner: &Runner, at: SocketAddr, worked_on: &NodeName, is_overdue: bool) {
+    fn fail_start(&self, runner: &GroupRunner, at: SocketAddr, worked_on: &NodeName, is_overdue: bool) {
         let places = self.listeners.places(runner, at.port());
         let is_right = |place: &SocketAddr| place.ip() == at.ip() || place.ip().is_unspecified();
         let cause = match places.first() {
@@ -224,31 +227,31 @@ impl Rounds {
             None => "the service does not listen on that port".to_owned(),
         };
         let why = format!("{at} refuses connections, although it answered on {worked_on}: {cause}");
-        let _ = self.readiness.reports.send(Report::News(Input::PortRefused { group: runner.id, why }));
+        let _ = self.readiness.reports.send(TaskReport::Input(Input::PortRefused { group: runner.id, why }));
     }
 
-    fn send(&self, status: &Status, messages: &[ProbeMessage]) {
+    fn send(&self, status: &ClusterStatus, messages: &[ProbeMessage]) {
         // A peer without a version is a Heartbeat, or too old to ignore unknown messages.
         let listens = |node: &&NodeStatus| !node.me && node.state == NodeState::Active && node.version.is_some();
         for peer in status.nodes.iter().filter(listens) {
-            let peer = Others { nodes: vec![peer.name.clone()], ..self.readiness.peers.clone() };
+            let peer = PeerSender { nodes: vec![peer.name.clone()], ..self.readiness.peers.clone() };
             for chunk in messages.chunks(MESSAGES_PER_DATAGRAM) {
-                peer.hear(&Aside::Probe(chunk.to_vec()));
+                peer.send(&PeerMessage::Probe(chunk.to_vec()));
             }
         }
     }
 }
 
-fn active_node<'a>(status: &'a Status, name: &NodeName) -> Option<&'a NodeStatus> {
+fn active_node<'a>(status: &'a ClusterStatus, name: &NodeName) -> Option<&'a NodeStatus> {
     status.nodes.iter().find(|node| node.name == *name && node.state == NodeState::Active)
 }
 
-fn is_maintained(group: &GroupStatus, status: &Status) -> bool {
+fn is_maintained(group: &GroupStatus, status: &ClusterStatus) -> bool {
     status.maintenance.as_ref().is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key))
 }
 
 /// The one node that serves the group, and for how long it has.
-fn steady_service<'a>(group: &'a GroupStatus, status: &Status) -> Option<(&'a NodeName, Duration)> {
+fn steady_service<'a>(group: &'a GroupStatus, status: &ClusterStatus) -> Option<(&'a NodeName, Duration)> {
     if group.owners.len() != 1 || is_maintained(group, status) {
         return None;
     }

@@ -1,9 +1,9 @@
 //! The quick checks of a standby: no service of the group runs here, its addresses could be added, and the disks have
 //! space. See executor/preflight.rs for the slower check of each service.
 
-use crate::hands::agent::process::Turn;
-use crate::hands::agent::{Agent, State};
-use crate::hands::executor::{Runner, preflight};
+use crate::hands::agent::process::ProcessLock;
+use crate::hands::agent::{AgentStatus, ServiceAgent};
+use crate::hands::executor::{GroupRunner, preflight};
 use crate::hands::task::{Locked, Task};
 use crate::machine::listening;
 use crate::protocol::{FindingKey, FindingKind};
@@ -38,8 +38,8 @@ impl StandbyChecks {
     /// the time of the oldest check, if this node is a standby at all.
     pub fn round(
         &mut self,
-        groups: &[(Arc<Runner>, bool)],
-        ports_of: impl Fn(&Runner) -> Vec<SocketAddr>,
+        groups: &[(Arc<GroupRunner>, bool)],
+        ports_of: impl Fn(&GroupRunner) -> Vec<SocketAddr>,
     ) -> Option<(Locked<StandbyEvidence>, Instant)> {
         let mut due = Vec::new();
         for (runner, is_standby) in groups {
@@ -70,39 +70,39 @@ impl StandbyChecks {
     }
 }
 
-fn about_addresses(runner: &Runner) -> FindingKey {
+fn about_addresses(runner: &GroupRunner) -> FindingKey {
     FindingKind::AddressPreflight.of(&runner.key)
 }
 
-fn about_stray(runner: &Runner) -> FindingKey {
+fn about_stray(runner: &GroupRunner) -> FindingKey {
     FindingKind::StrayService.of(&runner.key)
 }
 
-fn subjects(runner: &Runner) -> impl Iterator<Item = (StandbyFault, FindingKey)> {
+fn subjects(runner: &GroupRunner) -> impl Iterator<Item = (StandbyFault, FindingKey)> {
     [(StandbyFault::CannotStart, about_addresses(runner)), (StandbyFault::Stray, about_stray(runner))].into_iter()
 }
 
-fn is_suspect(runner: &Runner) -> bool {
+fn is_suspect(runner: &GroupRunner) -> bool {
     subjects(runner).any(|(fault, about)| runner.standby().evidence.lock().suspects(fault, &about.identifier()))
 }
 
-async fn check_disks(runner: Arc<Runner>, is_standby: bool) {
+async fn check_disks(runner: Arc<GroupRunner>, is_standby: bool) {
     let problem = if is_standby { spawn_blocking(preflight::full_disk).await.unwrap_or_default() } else { None };
     let text = problem.map(|why| preflight::cannot_take_over("services", &why));
     runner.standby().record(StandbyFault::CannotStart, FindingKind::DiskSpace.into(), None, text);
 }
 
 /// Checks one group's addresses, stray services and ports. Any job for the group cancels this.
-async fn check(runner: Arc<Runner>, ports: Vec<SocketAddr>) {
+async fn check(runner: Arc<GroupRunner>, ports: Vec<SocketAddr>) {
     let problem =
         preflight::address_problem(&runner.specs()).map(|why| preflight::cannot_take_over(&runner.label, &why));
     runner.record_standby(StandbyFault::CannotStart, about_addresses(&runner), problem);
     let mut stray = None;
     for (at, agent) in runner.agents().filter(|(_, agent)| can_stray(agent)) {
-        let is_for_other_group = || runner.other_user(at).is_some() || runner.is_explained(at);
+        let is_for_other_group = || runner.other_user(at).is_some() || runner.runs_for_other_group(at);
         // Bypass the group's lock, so that a failover never waits for this check.
         if !is_for_other_group()
-            && matches!(agent.status(&Turn::default()).await, State::Running | State::Degraded(_))
+            && matches!(agent.status(&ProcessLock::default()).await, AgentStatus::Running | AgentStatus::Degraded(_))
             && !is_for_other_group()
         {
             let (name, label) = (agent.public_name(), &runner.label);
@@ -120,11 +120,11 @@ async fn check(runner: Arc<Runner>, ports: Vec<SocketAddr>) {
 }
 
 /// Whether the group has services, and none of them may run on this standby.
-fn has_nothing_here(runner: &Runner) -> bool {
+fn has_nothing_here(runner: &GroupRunner) -> bool {
     runner.agents().next().is_some()
         && runner
             .agents()
-            .all(|(at, agent)| can_stray(agent) && runner.other_user(at).is_none() && !runner.is_explained(at))
+            .all(|(at, agent)| can_stray(agent) && runner.other_user(at).is_none() && !runner.runs_for_other_group(at))
 }
 
 /// Finds a port with a wildcard listener, which would receive the group's clients and keep its service from starting.
@@ -138,6 +138,6 @@ fn occupied_port(ports: &[SocketAddr]) -> Option<u16> {
 
 /// Whether it is a fault if the service reports running on a standby. Warm services and replicas belong there, and a
 /// script that has never reported "stopped" may be unable to.
-fn can_stray(agent: &Agent) -> bool {
-    !agent.is_warm() && agent.copy.is_none() && agent.is_watched() && agent.was_seen_stopped()
+fn can_stray(agent: &ServiceAgent) -> bool {
+    !agent.is_warm() && agent.copy.is_none() && agent.is_monitored() && agent.was_seen_stopped()
 }

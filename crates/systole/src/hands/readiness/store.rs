@@ -1,15 +1,15 @@
 //! The state file `ports`, which persists the targets that have answered a probe so that a restart hides no fault.
 
 use super::address::ServiceAddress;
-use crate::bridge::Level;
-use crate::hands::keeping::Keeping;
-use crate::hands::work::Report;
-use crate::state::{Directory, Found, Store, Writer, rights};
+use crate::bridge::LogLevel;
+use crate::hands::keeping::StateFileWriter;
+use crate::hands::work::TaskReport;
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
-use systole_config::Group;
+use systole_config::ResourceGroup;
 use systole_core::GroupId;
 use systole_core::readiness::service::ProvenTargets;
 use tokio::sync::mpsc::UnboundedSender;
@@ -26,30 +26,30 @@ struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
 #[derive(Debug)]
 pub struct PortsFile {
     content: Content,
-    store: Store<Directory>,
+    store: StateStore<DiskDirectory>,
     /// Started by the first change.
-    writer: Option<Keeping>,
-    reports: UnboundedSender<Report>,
+    writer: Option<StateFileWriter>,
+    reports: UnboundedSender<TaskReport>,
 }
 
 /// A hash of a group's resources. A service that is taken out of haresources must not leave its ports behind.
-pub fn fingerprint(group: &Group) -> GroupId {
+pub fn fingerprint(group: &ResourceGroup) -> GroupId {
     GroupId::of_key(&group.resources.iter().map(|resource| resource.word.as_str()).collect::<Vec<_>>().join(" "))
 }
 
 impl PortsFile {
     /// Reads the file. An unreadable one is logged and treated as empty.
-    pub fn open(state_dir: &Path, reports: UnboundedSender<Report>) -> PortsFile {
-        let store = Store::new(Directory::new(state_dir), Writer::Hands);
+    pub fn open(state_dir: &Path, reports: UnboundedSender<TaskReport>) -> PortsFile {
+        let store = StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands);
         let content = match store.read(FILE) {
-            Found::Absent => Some(Content::new()),
-            Found::Bytes(bytes) => rights::parse(&bytes),
-            Found::Unreadable(_) => None,
+            FileContent::Absent => Some(Content::new()),
+            FileContent::Bytes(bytes) => rights::parse(&bytes),
+            FileContent::Unreadable(_) => None,
         };
         if content.is_none() {
             let text =
                 format!("Cannot read the file {FILE} in the state directory; service ports will be detected again.");
-            let _ = reports.send(Report::Note { level: Level::Warn, text });
+            let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
         }
         PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }
     }
@@ -71,8 +71,8 @@ impl PortsFile {
         if content != self.content {
             self.content.clone_from(&content);
             let lost = "the list of service ports cannot be saved";
-            let start = || Keeping::start(self.store.clone(), FILE, lost, self.reports.clone());
-            self.writer.get_or_insert_with(start).keep(move || rights::text(&content));
+            let start = || StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone());
+            self.writer.get_or_insert_with(start).save(move || rights::text(&content));
         }
     }
 

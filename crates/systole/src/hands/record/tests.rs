@@ -1,9 +1,9 @@
 //! Tests the rotation of recordings and the handling of write failures.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{FILES, Record};
+use super::{FILES, RecordingQueue};
 use crate::hands::testing::in_private_network;
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use crate::protocol::{Finding, FindingKind};
 use rustix::mount::MountFlags;
 use std::time::Duration;
@@ -17,7 +17,7 @@ fn each_head_begins_a_file_and_the_newest_are_kept() {
     let dir = room.path().join("recordings");
     let (notes, _kept) = unbounded_channel();
     for life in 0..3 {
-        let mut record = Record::start(Some(dir.clone()), notes.clone());
+        let mut record = RecordingQueue::start(Some(dir.clone()), notes.clone());
         for number in 0..FILES {
             assert_eq!(record.take(format!("{{\"head\":{life}.{number}}}").as_bytes()), None);
             assert_eq!(record.take(b"{\"turn\":1}"), None);
@@ -38,12 +38,12 @@ fn what_a_full_disk_holds_is_not_pushed_out_by_empty_files() {
         let room = tempfile::tempdir().unwrap();
         rustix::mount::mount("tmpfs", room.path(), "tmpfs", MountFlags::empty(), Some(c"size=8k")).unwrap();
         let (notes, _kept) = unbounded_channel();
-        let mut record = Record::start(Some(room.path().to_owned()), notes);
+        let mut record = RecordingQueue::start(Some(room.path().to_owned()), notes);
         assert_eq!(record.take(b"{\"head\":1}"), None);
         record.close(LONG);
         std::fs::write(room.path().join("other"), [0; 4096]).unwrap();
         for number in 0..FILES {
-            let mut record = Record::start(Some(room.path().to_owned()), unbounded_channel().0);
+            let mut record = RecordingQueue::start(Some(room.path().to_owned()), unbounded_channel().0);
             assert_eq!(record.take(format!("{{\"head\":{number}}}").as_bytes()), None);
             record.close(LONG);
         }
@@ -55,14 +55,14 @@ fn what_a_full_disk_holds_is_not_pushed_out_by_empty_files() {
 }
 
 #[test]
-fn a_place_that_cannot_be_written_is_told_once_and_a_later_head_begins_anew() {
+fn write_failure_is_reported_once_and_next_header_resumes() {
     let room = tempfile::tempdir().unwrap();
     let dir = room.path().join("recordings");
     std::fs::write(&dir, "a file where a directory belongs").unwrap();
     let (notes, mut told) = unbounded_channel();
-    let mut record = Record::start(Some(dir.clone()), notes);
+    let mut record = RecordingQueue::start(Some(dir.clone()), notes);
     assert_eq!(record.take(b"{\"head\":1}"), None);
-    let Some(Report::Found(Finding { text, .. })) = told.blocking_recv() else { panic!("nothing told") };
+    let Some(TaskReport::Found(Finding { text, .. })) = told.blocking_recv() else { panic!("nothing told") };
     assert!(text.contains("recordings") && text.contains("keeps running"), "{text}");
     let lost = record.take(b"{\"turn\":1}");
     assert_eq!(lost, Some(2), "heart is asked for a new head");
@@ -74,7 +74,7 @@ fn a_place_that_cannot_be_written_is_told_once_and_a_later_head_begins_anew() {
     assert_eq!(std::fs::read_to_string(dir.join("00000001.jsonl")).unwrap(), "{\"head\":2}\n{\"turn\":3}\n");
     assert_eq!(
         told.try_recv(),
-        Ok(Report::Mended(FindingKind::Recording.into())),
+        Ok(TaskReport::Resolved(FindingKind::Recording.into())),
         "told once, and when it was well again"
     );
 }

@@ -2,7 +2,7 @@
 //!
 //! `start_paused` does not fit there: it jumps to the next timer whenever the runtime waits for a process or a socket.
 
-use crate::hands::agent::process::Turn;
+use crate::hands::agent::process::ProcessLock;
 use crate::hands::task::Task;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl VirtualTime {
     }
 
     /// The clock stands still while a process runs under one of `turns`, so no process meets its timeout.
-    pub fn between_processes(turns: Vec<Turn>) -> VirtualTime {
+    pub fn between_processes(turns: Vec<ProcessLock>) -> VirtualTime {
         VirtualTime::stepping(turns, || {})
     }
 
@@ -59,7 +59,7 @@ impl VirtualTime {
         VirtualTime { steps: None, _no_auto_advance: sender }
     }
 
-    fn stepping(turns: Vec<Turn>, before_step: impl Fn() + Send + 'static) -> VirtualTime {
+    fn stepping(turns: Vec<ProcessLock>, before_step: impl Fn() + Send + 'static) -> VirtualTime {
         let mut time = VirtualTime::stopped();
         time.steps = Some(Task::spawn(async move {
             loop {

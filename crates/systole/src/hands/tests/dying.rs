@@ -1,8 +1,8 @@
 //! Tests the hands process after a crash of the heart process.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{Heart, Script, job, log};
-use crate::bridge::{Errand, ToHands, ToHeart};
+use super::{ExecutorScript, FakeHeart, job, log};
+use crate::bridge::{GroupRequest, ToHands, ToHeart};
 use std::sync::Arc;
 use systole_core::{Generation, JobKind, NodeName, Sequence};
 use tokio::io::BufReader;
@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 #[tokio::test]
 async fn heart_gone_without_a_word_means_release_everything() {
-    let mut heart = Heart::ready().await;
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
+    let mut heart = FakeHeart::ready().await;
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
     heart.hear().await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
@@ -30,11 +30,13 @@ async fn heart_gone_without_a_word_means_release_everything() {
 
 #[tokio::test]
 async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end() {
-    let mut heart = Heart::ready().await;
-    heart.say(&ToHands::Errand(Errand::Do(job(1, JobKind::Start)))).await;
+    let mut heart = FakeHeart::ready().await;
+    heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
     heart.hear().await;
     let groups = vec![systole_core::GroupId::of_key("web")];
-    heart.say(&ToHands::Errand(Errand::Maintain { groups: groups.clone(), since_ns: 0, lifetime_s: 1 })).await;
+    heart
+        .say(&ToHands::GroupRequest(GroupRequest::Maintain { groups: groups.clone(), since_ns: 0, lifetime_s: 1 }))
+        .await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
     let (dir, done) = heart.ended().await;
@@ -49,9 +51,9 @@ async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end(
 
 #[tokio::test]
 async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_written() {
-    let mut heart = Heart::ready().await;
+    let mut heart = FakeHeart::ready().await;
     let groups = vec![systole_core::GroupId::of_key("web")];
-    heart.say(&ToHands::Errand(Errand::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
+    heart.say(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
     let (node, generation, sequence) = (NodeName::new("beta").unwrap(), Generation(500), Sequence(1001));
     heart.say(&ToHands::RememberPeer { node, generation, sequence, unstopped: Default::default() }).await;
     heart.say(&ToHands::End).await;
@@ -67,7 +69,7 @@ async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_writte
 
 #[tokio::test]
 async fn a_failed_stop_at_the_end_is_not_called_a_release() {
-    let mut heart = Heart::start(Script { stuck: true, ..Script::default() }).await;
+    let mut heart = FakeHeart::start(ExecutorScript { stuck: true, ..ExecutorScript::default() }).await;
     heart.hear().await;
     let (other, _kept) = UnixStream::pair().unwrap();
     drop(std::mem::replace(&mut heart.socket, BufReader::new(other)));
@@ -81,8 +83,8 @@ async fn a_failed_stop_at_the_end_is_not_called_a_release() {
 
 #[tokio::test]
 async fn heart_gone_during_the_first_look_releases_too() {
-    let script = Script { gate: Some(Arc::new(Notify::new())), ..Script::default() };
-    let mut heart = Heart::start(script).await;
+    let script = ExecutorScript { gate: Some(Arc::new(Notify::new())), ..ExecutorScript::default() };
+    let mut heart = FakeHeart::start(script).await;
     let (other, _kept) = UnixStream::pair().unwrap();
     // The control socket appears once the lock is held and the inspection has begun.
     drop(heart.control().await);

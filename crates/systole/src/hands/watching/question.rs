@@ -1,12 +1,12 @@
 //! Health checks: HTTP, TLS, a TCP port, a process name, or an operator's program.
 
-use crate::hands::agent::process::{Call, CallError, ExitFailure, Turn};
-use crate::machine::family::Kin;
+use crate::hands::agent::process::{CallError, ExitFailure, ProcessLock, ProgramCall};
+use crate::machine::family::ProcessStat;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_config::watching::{Check, Expect, Url};
+use systole_config::watching::{CheckSpec, CheckUrl, ExpectedResponse};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -36,17 +36,17 @@ const CLIENT_HELLO: [u8; 52] = {
 
 /// A health check of one service.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Question {
+pub enum ServiceHealthCheck {
     Page {
-        url: Url,
-        expect: Option<Expect>,
+        url: CheckUrl,
+        expect: Option<ExpectedResponse>,
     },
     /// The default check for a web server. Any response passes, because error pages are the application's concern.
     Server {
         at: SocketAddr,
     },
     Tls {
-        url: Url,
+        url: CheckUrl,
     },
     Port {
         host: String,
@@ -60,15 +60,15 @@ pub enum Question {
     },
 }
 
-impl fmt::Display for Question {
+impl fmt::Display for ServiceHealthCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Question::Page { url, .. } => write!(f, "http://{url}"),
-            Question::Server { at } => write!(f, "http://{at}/"),
-            Question::Tls { url } => write!(f, "https://{url}"),
-            Question::Port { host, port } => write!(f, "{host}, port {port}"),
-            Question::Process { name } => write!(f, "the process {name}"),
-            Question::Program { path } => write!(f, "{}", path.display()),
+            ServiceHealthCheck::Page { url, .. } => write!(f, "http://{url}"),
+            ServiceHealthCheck::Server { at } => write!(f, "http://{at}/"),
+            ServiceHealthCheck::Tls { url } => write!(f, "https://{url}"),
+            ServiceHealthCheck::Port { host, port } => write!(f, "{host}, port {port}"),
+            ServiceHealthCheck::Process { name } => write!(f, "the process {name}"),
+            ServiceHealthCheck::Program { path } => write!(f, "{}", path.display()),
         }
     }
 }
@@ -104,26 +104,28 @@ pub enum HealthCheckError {
     Exit(#[from] ExitFailure),
 }
 
-impl Question {
+impl ServiceHealthCheck {
     /// Creates the configured check. Returns `None` if only the unit or process is to be monitored.
-    pub fn of(check: &Check, expect: Option<&Expect>) -> Option<Question> {
+    pub fn of(check: &CheckSpec, expect: Option<&ExpectedResponse>) -> Option<ServiceHealthCheck> {
         Some(match check {
-            Check::Http(url) => Question::Page { url: url.clone(), expect: expect.cloned() },
-            Check::Https(url) => Question::Tls { url: url.clone() },
-            Check::Tcp { host, port } => Question::Port { host: host.clone(), port: *port },
-            Check::Unit => return None,
-            Check::Proc(name) => Question::Process { name: name.clone() },
-            Check::Cmd(path) => Question::Program { path: path.clone() },
+            CheckSpec::Http(url) => ServiceHealthCheck::Page { url: url.clone(), expect: expect.cloned() },
+            CheckSpec::Https(url) => ServiceHealthCheck::Tls { url: url.clone() },
+            CheckSpec::Tcp { host, port } => ServiceHealthCheck::Port { host: host.clone(), port: *port },
+            CheckSpec::Unit => return None,
+            CheckSpec::Proc(name) => ServiceHealthCheck::Process { name: name.clone() },
+            CheckSpec::Cmd(path) => ServiceHealthCheck::Program { path: path.clone() },
         })
     }
 
     /// Redirects the check to loopback if it targets one of the addresses that are `elsewhere`, on another node.
     #[must_use]
-    pub fn asked_here(mut self, elsewhere: &[IpAddr]) -> Question {
+    pub fn redirect_to_loopback(mut self, elsewhere: &[IpAddr]) -> ServiceHealthCheck {
         let host = match &mut self {
-            Question::Page { url, .. } | Question::Tls { url } => &mut url.host,
-            Question::Port { host, .. } => host,
-            Question::Server { .. } | Question::Process { .. } | Question::Program { .. } => return self,
+            ServiceHealthCheck::Page { url, .. } | ServiceHealthCheck::Tls { url } => &mut url.host,
+            ServiceHealthCheck::Port { host, .. } => host,
+            ServiceHealthCheck::Server { .. }
+            | ServiceHealthCheck::Process { .. }
+            | ServiceHealthCheck::Program { .. } => return self,
         };
         match host.parse() {
             Ok(ip @ IpAddr::V4(_)) if elsewhere.contains(&ip) => *host = Ipv4Addr::LOCALHOST.to_string(),
@@ -134,11 +136,11 @@ impl Question {
     }
 
     /// Returns the check for a web server without a configured URL. An expectation applies to the path `/`.
-    pub fn guessed(at: SocketAddr, expect: Option<&Expect>) -> Question {
-        let url = || Url { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
+    pub fn guessed(at: SocketAddr, expect: Option<&ExpectedResponse>) -> ServiceHealthCheck {
+        let url = || CheckUrl { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
         match expect {
-            Some(expect) => Question::Page { url: url(), expect: Some(expect.clone()) },
-            None => Question::Server { at },
+            Some(expect) => ServiceHealthCheck::Page { url: url(), expect: Some(expect.clone()) },
+            None => ServiceHealthCheck::Server { at },
         }
     }
 
@@ -146,18 +148,18 @@ impl Question {
     ///
     /// # Errors
     /// Fails if the response is missing or wrong.
-    pub async fn ask(&self, deadline: Duration, turn: &Turn) -> Result<(), HealthCheckError> {
+    pub async fn run(&self, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
         let none = |error| HealthCheckError::Io { target: self.to_string(), error };
         match self {
-            Question::Page { url, expect } => self.page_is_good(url, expect.as_ref()).await,
-            Question::Server { at } => {
+            ServiceHealthCheck::Page { url, expect } => self.page_is_good(url, expect.as_ref()).await,
+            ServiceHealthCheck::Server { at } => {
                 let mut stream = TcpStream::connect(at).await.map_err(none)?;
                 // Some servers are configured to close the connection without a response. That passes too.
                 let _ = stream.write_all(head("HEAD", &at.ip().to_string(), "/").as_bytes()).await;
                 let _ = stream.read_u8().await;
                 Ok(())
             }
-            Question::Tls { url } => {
+            ServiceHealthCheck::Tls { url } => {
                 let mut stream = connect(&url.host, url.port).await.map_err(none)?;
                 stream.write_all(&CLIENT_HELLO).await.map_err(none)?;
                 match stream.read_u8().await.map_err(none)? {
@@ -165,33 +167,33 @@ impl Question {
                     _ => Err(HealthCheckError::NotTls { target: self.to_string() }),
                 }
             }
-            Question::Port { host, port } => connect(host, *port).await.map(drop).map_err(none),
-            Question::Process { name } if runs(name) => Ok(()),
-            Question::Process { name } => Err(HealthCheckError::NoProcess { name: name.clone() }),
-            Question::Program { path } => run(path, deadline, turn).await,
+            ServiceHealthCheck::Port { host, port } => connect(host, *port).await.map(drop).map_err(none),
+            ServiceHealthCheck::Process { name } if runs(name) => Ok(()),
+            ServiceHealthCheck::Process { name } => Err(HealthCheckError::NoProcess { name: name.clone() }),
+            ServiceHealthCheck::Program { path } => run(path, deadline, turn).await,
         }
     }
 
     /// Checks a URL. Any status below 500 passes, unless an expectation is configured.
-    async fn page_is_good(&self, url: &Url, expect: Option<&Expect>) -> Result<(), HealthCheckError> {
+    async fn page_is_good(&self, url: &CheckUrl, expect: Option<&ExpectedResponse>) -> Result<(), HealthCheckError> {
         let none = |error| HealthCheckError::Io { target: self.to_string(), error };
-        let method = if matches!(expect, Some(Expect::Text(_))) { "GET" } else { "HEAD" };
+        let method = if matches!(expect, Some(ExpectedResponse::Text(_))) { "GET" } else { "HEAD" };
         let stream = connect(&url.host, url.port).await.map_err(none)?;
-        let (line, stream) = answer(stream, method, url).await.map_err(none)?;
-        let Some((code, answer)) = status(&line) else {
+        let (line, stream) = http_request(stream, method, url).await.map_err(none)?;
+        let Some((code, answer)) = parse_status_line(&line) else {
             return Err(HealthCheckError::NotHttp { target: self.to_string() });
         };
         match expect {
-            Some(Expect::Status(wanted)) if code != *wanted => Err(HealthCheckError::WrongStatus {
+            Some(ExpectedResponse::Status(wanted)) if code != *wanted => Err(HealthCheckError::WrongStatus {
                 target: self.to_string(),
                 status: answer.to_owned(),
                 expected: *wanted,
             }),
-            Some(Expect::Status(_)) => Ok(()),
+            Some(ExpectedResponse::Status(_)) => Ok(()),
             _ if code >= 500 => {
                 Err(HealthCheckError::ServerError { target: self.to_string(), status: answer.to_owned() })
             }
-            Some(Expect::Text(word)) => {
+            Some(ExpectedResponse::Text(word)) => {
                 let mut page = Vec::new();
                 stream.take(PAGE_MAX).read_to_end(&mut page).await.map_err(none)?;
                 let there = String::from_utf8_lossy(&page).contains(word);
@@ -207,14 +209,18 @@ impl Question {
 }
 
 /// Sends an HTTP request, and returns the status line and a reader for the rest.
-pub async fn answer(mut stream: TcpStream, method: &str, url: &Url) -> std::io::Result<(String, BufReader<TcpStream>)> {
+pub async fn http_request(
+    mut stream: TcpStream,
+    method: &str,
+    url: &CheckUrl,
+) -> std::io::Result<(String, BufReader<TcpStream>)> {
     stream.write_all(head(method, &url.host, &url.path).as_bytes()).await?;
     let mut stream = BufReader::new(stream);
     Ok((status_line(&mut stream).await?, stream))
 }
 
 /// Parses an HTTP status line into its code and its text, such as `200` and `200 OK`.
-pub fn status(line: &str) -> Option<(u16, &str)> {
+pub fn parse_status_line(line: &str) -> Option<(u16, &str)> {
     let (version, answer) = line.split_once(' ')?;
     let answer = answer.trim();
     let code = answer.split_ascii_whitespace().next()?.parse().ok()?;
@@ -253,11 +259,11 @@ fn runs(name: &str) -> bool {
         let short: String = name.chars().take(15).collect();
         comm.trim_end() == short || name.starts_with('/') && program()
     };
-    Kin::all().into_iter().any(|kin| is(kin.pid))
+    ProcessStat::all().into_iter().any(|kin| is(kin.pid))
 }
 
-async fn run(path: &std::path::Path, deadline: Duration, turn: &Turn) -> Result<(), HealthCheckError> {
-    let finished = Call::plain(path.to_owned(), [""; 0], deadline).run(turn).await?;
+async fn run(path: &std::path::Path, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
+    let finished = ProgramCall::plain(path.to_owned(), [""; 0], deadline).run(turn).await?;
     if finished.status.success() { Ok(()) } else { Err(finished.failure(path.display()).into()) }
 }
 

@@ -16,7 +16,7 @@ const FLOOD_NS: u64 = 100_000_000;
 
 /// Tracks whether traffic is steady enough, or heavy enough, to be read in batches.
 #[derive(Debug)]
-pub struct Doze {
+pub struct ReceiveBatching {
     fast: bool,
     /// The number of frames received since the last unsteady frame in either direction.
     steady: u32,
@@ -26,21 +26,21 @@ pub struct Doze {
     took_ns: u64,
 }
 
-impl Doze {
+impl ReceiveBatching {
     /// Starts with batching off.
-    pub fn new(keepalive: Duration) -> Doze {
-        Doze { fast: keepalive <= KEEPALIVE_MAX, steady: 0, refused: 0, batch_ns: 0, took_ns: u64::MAX }
+    pub fn new(keepalive: Duration) -> ReceiveBatching {
+        ReceiveBatching { fast: keepalive <= KEEPALIVE_MAX, steady: 0, refused: 0, batch_ns: 0, took_ns: u64::MAX }
     }
 
     /// Records a sent frame.
-    pub fn said(&mut self, steady: bool) {
+    pub fn sent(&mut self, steady: bool) {
         if !steady {
             self.steady = 0;
         }
     }
 
     /// Records a received frame. `steady` is `None` if it was rejected.
-    pub fn heard(&mut self, steady: Option<bool>, at_ns: u64) {
+    pub fn received(&mut self, steady: Option<bool>, at_ns: u64) {
         self.steady = if steady == Some(true) { self.steady.saturating_add(1) } else { 0 };
         self.refused += u32::from(steady.is_none());
         if self.refused == BATCH {
@@ -64,21 +64,21 @@ mod tests {
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn after_steady_frames(keepalive_ms: u64) -> Doze {
-        let mut doze = Doze::new(Duration::from_millis(keepalive_ms));
+    fn after_steady_frames(keepalive_ms: u64) -> ReceiveBatching {
+        let mut doze = ReceiveBatching::new(Duration::from_millis(keepalive_ms));
         for _ in 0..STEADY {
             assert_eq!(doze.until_ns(SECOND), None);
-            doze.heard(Some(true), SECOND);
-            doze.said(true);
+            doze.received(Some(true), SECOND);
+            doze.sent(true);
         }
         doze
     }
 
     #[test]
-    fn only_fast_and_steady_beats_allow_a_doze_and_any_news_ends_it() {
+    fn batching_needs_fast_steady_heartbeats_and_ends_on_any_change() {
         assert_eq!(after_steady_frames(200).until_ns(SECOND), None);
-        let news: [fn(&mut Doze); 3] =
-            [|doze| doze.said(false), |doze| doze.heard(Some(false), SECOND), |doze| doze.heard(None, SECOND)];
+        let news: [fn(&mut ReceiveBatching); 3] =
+            [|doze| doze.sent(false), |doze| doze.received(Some(false), SECOND), |doze| doze.received(None, SECOND)];
         for news in news {
             let mut doze = after_steady_frames(10);
             assert_eq!(doze.until_ns(SECOND), Some(u64::MAX));
@@ -90,8 +90,8 @@ mod tests {
     #[test]
     fn a_flood_is_read_in_batches_that_a_socket_holds() {
         for (a_second, nap_ns) in [(100, None), (1000, Some(NAP_MAX_NS)), (100_000, Some(500_000))] {
-            let mut doze = Doze::new(Duration::from_secs(2));
-            (1..=a_second).for_each(|frame| doze.heard(None, SECOND + frame * SECOND / a_second));
+            let mut doze = ReceiveBatching::new(Duration::from_secs(2));
+            (1..=a_second).for_each(|frame| doze.received(None, SECOND + frame * SECOND / a_second));
             assert_eq!(doze.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
             assert_eq!(doze.until_ns(2 * SECOND + 100 * SECOND / a_second), None, "two batches are missing");
         }

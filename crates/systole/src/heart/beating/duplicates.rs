@@ -9,7 +9,7 @@ use crate::protocol::{Finding, FindingKey, FindingKind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{Body, Generation, Message, NodeName, Sequence, Settings};
+use systole_core::{ClusterSettings, Generation, Message, MessageBody, NodeName, Sequence};
 
 /// More than one conflict is required, because a node that has lost its state contradicts its earlier heartbeats once.
 const CONFLICTS_NEEDED: u32 = 3;
@@ -20,7 +20,7 @@ const ADDRESSES_MAX: usize = 4;
 type Number = (Generation, Sequence);
 
 #[derive(Debug, Clone, Copy)]
-struct Heartbeat {
+struct HeartbeatSample {
     number: Number,
     /// The heartbeat of the reference node that this one acknowledges.
     acknowledges: Number,
@@ -29,10 +29,10 @@ struct Heartbeat {
 
 /// The evidence about one name.
 #[derive(Debug, Default)]
-struct Evidence {
+struct DuplicateEvidence {
     /// The two heartbeats with the highest numbers that differ in what they acknowledge, the older one first. Two machines may
     /// send in step, so the last one alone is not enough.
-    highest: [Option<Heartbeat>; 2],
+    highest: [Option<HeartbeatSample>; 2],
     /// The acknowledgement in the last counted conflict. A replay of that conflict cannot exceed it.
     counted: Option<Number>,
     conflicts: u32,
@@ -40,10 +40,10 @@ struct Evidence {
     addresses: BTreeSet<IpAddr>,
 }
 
-impl Evidence {
+impl DuplicateEvidence {
     /// True when this heartbeat completes the proof.
-    fn add(&mut self, new: Heartbeat, now_ns: u64) -> bool {
-        let conflicts = |known: &Heartbeat| new.number < known.number && new.acknowledges > known.acknowledges;
+    fn add(&mut self, new: HeartbeatSample, now_ns: u64) -> bool {
+        let conflicts = |known: &HeartbeatSample| new.number < known.number && new.acknowledges > known.acknowledges;
         let is_fresh = Some(new.acknowledges) > self.counted;
         let conflict = if is_fresh { self.highest.into_iter().flatten().find(conflicts) } else { None };
         let Some(other) = conflict else {
@@ -66,27 +66,27 @@ impl Evidence {
 #[derive(Debug)]
 pub(super) struct Duplicates {
     /// By name: the reference node, whose acknowledged heartbeats serve as a clock, and the evidence.
-    nodes: BTreeMap<NodeName, (NodeName, Evidence)>,
+    nodes: BTreeMap<NodeName, (NodeName, DuplicateEvidence)>,
     quiet: Duration,
 }
 
 impl Duplicates {
-    pub(super) fn new(settings: &Settings) -> Duplicates {
+    pub(super) fn new(settings: &ClusterSettings) -> Duplicates {
         let entry = |node: &NodeName| {
             let reference = [&settings.me].into_iter().chain(&settings.nodes).find(|other| *other != node)?;
-            Some((node.clone(), (reference.clone(), Evidence::default())))
+            Some((node.clone(), (reference.clone(), DuplicateEvidence::default())))
         };
         let quiet = settings.timing.deadtime().saturating_mul(2).max(QUIET_MIN);
         Duplicates { nodes: settings.nodes.iter().filter_map(entry).collect(), quiet }
     }
 
     fn add(&mut self, message: &Message, from: Option<IpAddr>, now_ns: u64) -> Option<Finding> {
-        let Body::Status { beat: Some(beat), .. } = &message.body else { return None };
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
         let name = &message.from;
         let (reference, evidence) = self.nodes.get_mut(name)?;
-        let heard = beat.hears.iter().find(|heard| heard.node == *reference)?;
+        let heard = beat.acks.iter().find(|heard| heard.node == *reference)?;
         let (number, acknowledges) = ((message.generation?, message.sequence?), (heard.generation, heard.sequence));
-        evidence.add(Heartbeat { number, acknowledges, from }, now_ns).then(|| {
+        evidence.add(HeartbeatSample { number, acknowledges, from }, now_ns).then(|| {
             let seen: String = evidence.addresses.iter().map(|address| format!(", from {address}")).collect();
             let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the clone");
             Finding::new(subject(name), text)
@@ -111,9 +111,9 @@ impl Heart {
                 continue;
             }
             if evidence.conflicts >= CONFLICTS_NEEDED {
-                self.hands.say(&ToHands::Resolved { about: subject(node) });
+                self.hands.queue(&ToHands::Resolved { about: subject(node) });
             }
-            *evidence = Evidence { counted: evidence.counted, ..Evidence::default() };
+            *evidence = DuplicateEvidence { counted: evidence.counted, ..DuplicateEvidence::default() };
         }
     }
 }
@@ -123,8 +123,8 @@ mod tests {
     use super::*;
 
     fn is_proof(heartbeats: impl IntoIterator<Item = (u64, u64)>) -> bool {
-        let (mut evidence, of) = (Evidence::default(), |sequence| (Generation(1), Sequence(sequence)));
-        let heartbeat = |(number, heard)| Heartbeat { number: of(number), acknowledges: of(heard), from: None };
+        let (mut evidence, of) = (DuplicateEvidence::default(), |sequence| (Generation(1), Sequence(sequence)));
+        let heartbeat = |(number, heard)| HeartbeatSample { number: of(number), acknowledges: of(heard), from: None };
         heartbeats.into_iter().map(heartbeat).any(|heartbeat| evidence.add(heartbeat, 0))
     }
 

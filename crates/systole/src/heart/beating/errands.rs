@@ -1,44 +1,46 @@
 //! Forwards the core's probe, witness and fence requests to the hands process.
 
 use super::Heart;
-use crate::bridge::{Errand, ToHands};
-use systole_core::{Input, Question};
+use crate::bridge::{GroupRequest, ToHands};
+use systole_core::{Input, NetworkRequest};
 
 impl Heart {
     /// Forwards a request, adding the peer's source addresses, which only this process knows.
-    pub(super) fn ask_hands(&mut self, question: Question) {
+    pub(super) fn forward_request(&mut self, question: NetworkRequest) {
         match question {
-            Question::Probe { group, span_ms } => self.hands.say(&ToHands::Errand(Errand::Probe { group, span_ms })),
-            Question::Examine { node, span_ms } => {
-                let addresses = self.media.addresses_of(Some(&node));
-                self.hands.say(&ToHands::Examine { node, addresses, span_ms });
+            NetworkRequest::Probe { group, span_ms } => {
+                self.hands.queue(&ToHands::GroupRequest(GroupRequest::Probe { group, span_ms }))
             }
-            Question::Pulse { node, links } => {
+            NetworkRequest::CheckHost { node, span_ms } => {
                 let addresses = self.media.addresses_of(Some(&node));
-                self.hands.say(&ToHands::Pulse { node, links, addresses });
+                self.hands.queue(&ToHands::Examine { node, addresses, span_ms });
             }
-            Question::Folder { create } => self.hands.say(&ToHands::Folder { create }),
-            Question::Challenge { step } => self.hands.say(&ToHands::Challenge { step }),
-            Question::Right { copy, number } => self.hands.say(&ToHands::Right { copy, number }),
-            Question::Fence { node, shoot } => self.hands.say(&ToHands::Fence { node, shoot }),
-            Question::LookOutside { interfaces } => self.look_outside(interfaces),
+            NetworkRequest::HostProbe { node, links } => {
+                let addresses = self.media.addresses_of(Some(&node));
+                self.hands.queue(&ToHands::HostProbe { node, links, addresses });
+            }
+            NetworkRequest::Store { create } => self.hands.queue(&ToHands::WitnessLease { create }),
+            NetworkRequest::Challenge { step } => self.hands.queue(&ToHands::Challenge { step }),
+            NetworkRequest::Grant { copy, number } => self.hands.queue(&ToHands::WriteGrant { copy, number }),
+            NetworkRequest::Fence { node, shoot } => self.hands.queue(&ToHands::Fence { node, shoot }),
+            NetworkRequest::LookOutside { interfaces } => self.probe_neighbours(interfaces),
         }
     }
 
-    fn look_outside(&mut self, interfaces: Vec<String>) {
+    fn probe_neighbours(&mut self, interfaces: Vec<String>) {
         self.looks_on.clone_from(&interfaces);
         let nodes = self.media.addresses_of(None);
-        self.hands.say(&ToHands::LookOutside { interfaces, nodes });
+        self.hands.queue(&ToHands::LookOutside { interfaces, nodes });
     }
 
     /// Repeats the neighbour probe request for a restarted hands process.
-    pub(super) fn look_again(&mut self) {
+    pub(super) fn resume_neighbour_probes(&mut self) {
         if !self.looks_on.is_empty() {
-            self.look_outside(self.looks_on.clone());
+            self.probe_neighbours(self.looks_on.clone());
         }
     }
 
-    pub(super) fn hear_powers(&mut self) {
+    pub(super) fn poll_serial_power(&mut self) {
         for (link, power) in self.media.powers() {
             self.feed(Input::Power { link, power });
         }

@@ -2,7 +2,7 @@
 //! like the peers' failure timeout, so the addresses of a stalled node expire.
 
 use super::Heart;
-use crate::bridge::{Errand, ToHands};
+use crate::bridge::{GroupRequest, ToHands};
 use systole_core::{GroupId, Job, JobKind, Moment};
 use systole_sys::wait;
 
@@ -10,7 +10,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 
 /// Tracks when the addresses were last renewed.
 #[derive(Debug)]
-pub struct Keeping {
+pub struct AddressRenewal {
     lifetime_ns: Option<u64>,
     /// When the last heartbeat was sent.
     said_ns: u64,
@@ -20,15 +20,15 @@ pub struct Keeping {
     maintains: bool,
 }
 
-impl Keeping {
+impl AddressRenewal {
     /// Creates the state. `None` means that addresses never expire.
-    pub fn new(lifetime_s: Option<u32>) -> Keeping {
+    pub fn new(lifetime_s: Option<u32>) -> AddressRenewal {
         let lifetime_ns = lifetime_s.map(|s| u64::from(s) * SECOND_NS);
-        Keeping { lifetime_ns, said_ns: 0, told_ns: 0, maintains: false }
+        AddressRenewal { lifetime_ns, said_ns: 0, told_ns: 0, maintains: false }
     }
 
     /// Records that a heartbeat was sent.
-    pub fn said(&mut self, now_ns: u64) {
+    pub fn heartbeat_sent(&mut self, now_ns: u64) {
         self.said_ns = now_ns;
     }
 
@@ -55,7 +55,7 @@ impl Keeping {
 
 impl Heart {
     /// Renews the addresses of the groups that this node may run, if a renewal is due.
-    pub(super) fn keep_addresses(&mut self) {
+    pub(super) fn renew_addresses(&mut self) {
         let since_ns = self.lifetime_from(self.keeping.said_ns);
         if !self.keeping.is_due(since_ns, wait::monotonic_ns()) {
             return;
@@ -65,12 +65,12 @@ impl Heart {
             return;
         }
         self.keeping.told_ns = since_ns;
-        let stays = self.core.stays();
+        let stays = self.core.maintenance_addresses();
         if std::mem::replace(&mut self.keeping.maintains, stays.is_some()) || stays.is_some() {
             let (groups, since, lifetime_s) = stays.unwrap_or_default();
-            self.hands.say(&ToHands::Errand(Errand::Maintain { groups, since_ns: since.0, lifetime_s }));
+            self.hands.queue(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: since.0, lifetime_s }));
         }
-        self.hands.say(&ToHands::Errand(Errand::Keep { groups, since_ns }));
+        self.hands.queue(&ToHands::GroupRequest(GroupRequest::Keep { groups, since_ns }));
     }
 
     /// Returns the start of the address lifetime. With quorum, only acknowledged heartbeats count. Never returns 0,
@@ -82,40 +82,40 @@ impl Heart {
     pub(super) fn withhold(&mut self, groups: Vec<GroupId>) {
         // Renew first, so that restored addresses have a valid lifetime.
         self.keeping.renew();
-        self.keep_addresses();
-        self.hands.say(&ToHands::Errand(Errand::Withhold { groups }));
+        self.renew_addresses();
+        self.hands.queue(&ToHands::GroupRequest(GroupRequest::Withhold { groups }));
     }
 
     /// Extends the addresses across a daemon restart: for `lifetime_s` from `since`, or until the end of maintenance.
     pub(super) fn leave_addresses(&mut self, since: Moment, lifetime_s: u32) {
-        let (stay, maintained_since, maintained_s) = self.core.stays().unwrap_or_default();
+        let (stay, maintained_since, maintained_s) = self.core.maintenance_addresses().unwrap_or_default();
         let others: Vec<GroupId> = self.core.entitled().filter(|group| !stay.contains(group)).collect();
         for (groups, since, lifetime_s) in [(others, since, lifetime_s), (stay, maintained_since, maintained_s)] {
             if !groups.is_empty() {
-                self.hands.say(&ToHands::Errand(Errand::Leave { groups, since_ns: since.0, lifetime_s }));
+                self.hands.queue(&ToHands::GroupRequest(GroupRequest::Leave { groups, since_ns: since.0, lifetime_s }));
             }
         }
     }
 
-    pub(super) fn give_out(&mut self, job: Job) {
+    pub(super) fn dispatch_job(&mut self, job: Job) {
         let (group, kind) = (job.group, job.kind);
         if kind == JobKind::Start {
             // Grant the address lifetime before the start; the heartbeat with our claim follows immediately. Renew only
             // this group, or a thousand consecutive starts would cause half a million renewals.
             let since_ns = self.lifetime_from(self.moment_ns);
-            self.hands.say(&ToHands::Errand(Errand::Keep { groups: vec![group], since_ns }));
+            self.hands.queue(&ToHands::GroupRequest(GroupRequest::Keep { groups: vec![group], since_ns }));
         }
-        self.hands.say(&ToHands::Errand(Errand::Do(job)));
+        self.hands.queue(&ToHands::GroupRequest(GroupRequest::Do(job)));
         let facts = matches!(kind, JobKind::Start | JobKind::Stop | JobKind::Yield).then(|| self.core.decision(group));
         if let Some(decision) = facts.flatten().cloned() {
-            self.hands.say(&ToHands::Decided { group, decision });
+            self.hands.queue(&ToHands::Decided { group, decision });
         }
     }
 }
 
 #[test]
-fn hands_hears_the_last_of_a_lease_that_stands_still() {
-    let keeping = Keeping { told_ns: 100 * SECOND_NS, ..Keeping::new(Some(10)) };
+fn remainder_of_an_unextended_lease_is_sent() {
+    let keeping = AddressRenewal { told_ns: 100 * SECOND_NS, ..AddressRenewal::new(Some(10)) };
     let is_due = |since_s, now_s| keeping.is_due(since_s * SECOND_NS, now_s * SECOND_NS);
     assert!(!is_due(101, 101) && is_due(102, 102), "while it is renewed: each fifth");
     assert!(!is_due(101, 104) && is_due(101, 105));

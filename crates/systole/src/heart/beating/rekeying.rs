@@ -1,33 +1,33 @@
 //! Reloads authkeys while heartbeats continue, so that changing keys needs no restart.
 
 use super::Heart;
-use crate::bridge::{Level, ToHands};
+use crate::bridge::{LogLevel, ToHands};
 use crate::files::keys;
-use crate::files::keys::OfNode;
-use crate::media::background::Background;
+use crate::files::keys::NodeKeys;
+use crate::media::background::BackgroundWork;
 
 impl Heart {
     /// Starts reading the keys on a background thread, because the disk may be slow.
     pub(super) fn read_keys(&mut self) {
         let file = self.configuration.directory.join("authkeys");
         let state_dir = self.hands.state_dir().to_owned();
-        match Background::begin(Some(&self.bell), move || Ok(keys::of_node(&file, &state_dir)?)) {
+        match BackgroundWork::begin(Some(&self.bell), move || Ok(keys::of_node(&file, &state_dir)?)) {
             Ok(reading) => self.new_keys = Some(reading),
             Err(why) => self.keys_read(Err(why)),
         }
     }
 
     /// Applies the new keys if the read has finished.
-    pub(super) fn hear_keys(&mut self) {
-        if let Some(read) = self.new_keys.as_ref().and_then(Background::take) {
+    pub(super) fn collect_keys(&mut self) {
+        if let Some(read) = self.new_keys.as_ref().and_then(BackgroundWork::take) {
             self.new_keys = None;
             self.keys_read(read);
         }
     }
 
-    fn keys_read(&mut self, read: anyhow::Result<OfNode>) {
-        let read = read.map_err(|error| format!("{error:#}")).map(|OfNode { keys, protection, unkept }| {
-            unkept.into_iter().for_each(|why| self.hands.log(Level::Warn, why.to_string()));
+    fn keys_read(&mut self, read: anyhow::Result<NodeKeys>) {
+        let read = read.map_err(|error| format!("{error:#}")).map(|NodeKeys { keys, protection, unkept }| {
+            unkept.into_iter().for_each(|why| self.hands.log(LogLevel::Warn, why.to_string()));
             self.observer.use_keys(keys.in_use());
             self.session.use_keys(keys);
             protection
@@ -35,11 +35,11 @@ impl Heart {
         let (level, text) = match &read {
             Ok(protection) => {
                 let proves = protection.as_ref().map(|protection| protection.describe()).unwrap_or_default();
-                (Level::Info, format!("Keys reloaded: {proves}."))
+                (LogLevel::Info, format!("Keys reloaded: {proves}."))
             }
-            Err(why) => (Level::Warn, format!("Cannot reload the keys, so the old ones stay in use: {why}")),
+            Err(why) => (LogLevel::Warn, format!("Cannot reload the keys, so the old ones stay in use: {why}")),
         };
         self.hands.log(level, text);
-        self.hands.say(&ToHands::Keys { read });
+        self.hands.queue(&ToHands::Keys { read });
     }
 }

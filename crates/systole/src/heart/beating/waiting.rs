@@ -1,14 +1,14 @@
 //! Waits for all event sources in one `ppoll`.
 
 use super::Heart;
-use crate::heart::watchdog::Watchdog;
-use crate::media::witness::Way;
+use crate::heart::watchdog::WatchdogFeeder;
+use crate::media::witness::WitnessChannel;
 use rustix::event::{PollFd, PollFlags};
 use systole_sys::wait;
 
 /// An event source that is ready.
 #[derive(Clone, Copy)]
-pub(super) enum Source {
+pub(super) enum EventSource {
     /// All links, because none was polled while frames were batched.
     Unwatched,
     Timer,
@@ -22,17 +22,17 @@ pub(super) enum Source {
 }
 
 impl Heart {
-    pub(super) fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<Source>> {
-        let doze = self.doze.until_ns(now_ns);
+    pub(super) fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<EventSource>> {
+        let doze = self.batching.until_ns(now_ns);
         let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
-        let wakes = wakes.into_iter().chain([self.device.as_ref().map(Watchdog::due_ns), doze]);
+        let wakes = wakes.into_iter().chain([self.device.as_ref().map(WatchdogFeeder::due_ns), doze]);
         let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
         // Save a system call: input between two heartbeats rarely changes the wake-up time.
         if at_ns != self.armed_ns {
             self.timer.arm(at_ns)?;
             self.armed_ns = at_ns;
         }
-        let mut sources = vec![Source::Timer, Source::Signals, Source::Kernel, Source::Background];
+        let mut sources = vec![EventSource::Timer, EventSource::Signals, EventSource::Kernel, EventSource::Background];
         let mut fds = vec![
             PollFd::new(&self.timer, PollFlags::IN),
             PollFd::new(&self.signals, PollFlags::IN),
@@ -41,24 +41,25 @@ impl Heart {
         ];
         if let Some(fd) = self.hands.fd() {
             let write = if self.hands.wants_to_write() { PollFlags::OUT } else { PollFlags::empty() };
-            sources.push(Source::Hands);
+            sources.push(EventSource::Hands);
             fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
         }
         if doze.is_none() {
             for (index, fd) in self.media.readable() {
-                sources.push(Source::Medium(index));
+                sources.push(EventSource::Medium(index));
                 fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
             }
         }
-        for (source, fd) in
-            [(Source::Pings, self.pings.fd()), (Source::Witness, self.witness.as_ref().and_then(Way::fd))]
-        {
+        for (source, fd) in [
+            (EventSource::Pings, self.pings.fd()),
+            (EventSource::Witness, self.witness.as_ref().and_then(WitnessChannel::fd)),
+        ] {
             sources.extend(fd.map(|_| source));
             fds.extend(fd.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)));
         }
         wait::poll(&mut fds, None)?;
         let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
         // Batched frames come first. Otherwise the core would evaluate its failure timeouts without them.
-        Ok(doze.map(|_| Source::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
+        Ok(doze.map(|_| EventSource::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
     }
 }

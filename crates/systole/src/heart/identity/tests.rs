@@ -12,7 +12,10 @@ fn an_identity_is_made_once_and_kept() {
     assert!(warnings.is_empty(), "{warnings:?}");
     assert_eq!(first.uuid, second.uuid);
     assert!(second.generation > first.generation);
-    assert_ne!(second.chance, first.chance, "drawn at each start; once in four thousand million they are equal");
+    assert_ne!(
+        second.sequence_seed, first.sequence_seed,
+        "drawn at each start; once in four thousand million they are equal"
+    );
     assert_eq!(std::fs::read(dir.path().join("hb_uuid")).unwrap(), first.uuid.0);
 }
 

@@ -13,12 +13,12 @@ const CLASS: &str = "/sys/class/net";
 const MUTE: u32 = 0x8 | 0x80;
 
 /// Lists all interfaces, in the kernel's order.
-pub fn found() -> io::Result<Vec<InterfaceFact>> {
+pub fn list() -> io::Result<Vec<InterfaceFact>> {
     let mut kernel = Netlink::open()?;
     let addresses = kernel.addresses()?;
     let fact = |link: systole_sys::netlink::Interface| InterfaceFact {
         networks: addresses.iter().filter(|a| a.index == link.index).map(|a| (a.ip, a.prefix)).collect(),
-        has_others: !link.mute && has_others(&Path::new(CLASS).join(&link.name), link.carrier),
+        reaches_other_hosts: !link.no_arp && has_others(&Path::new(CLASS).join(&link.name), link.carrier),
         has_broadcast: link.broadcast,
         name: link.name,
     };
@@ -72,7 +72,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn others_are_on_cables_and_on_what_stands_on_cables() {
+    fn only_connected_interfaces_reach_other_hosts() {
         in_private_network(async || {
             let sys = tempfile::tempdir().unwrap();
             let mounted = Command::new("mount").args(["-t", "sysfs", "none"]).arg(sys.path()).status().unwrap();
@@ -108,8 +108,8 @@ mod tests {
             ip("link set apart0x up");
             // Imitate `dummy0` and `ifb0`, which not every kernel supports.
             ip("link set apart0 up arp off");
-            let seen = found().unwrap();
-            let seen = |name: &str| seen.iter().find(|fact| fact.name == name).unwrap().has_others;
+            let seen = list().unwrap();
+            let seen = |name: &str| seen.iter().find(|fact| fact.name == name).unwrap().reaches_other_hosts;
             assert!(!seen("apart0") && !seen("lo") && seen("port0"));
             Command::new("umount").arg(sys.path()).status().unwrap();
         });

@@ -18,7 +18,7 @@ pub fn in_hosts_file(etc: &Path) -> BTreeSet<String> {
 }
 
 /// Returns whether resolving this host's `name` reaches DNS before any local source knows it.
-pub fn needs_server(name: &str, etc: &Path) -> bool {
+pub fn needs_dns(name: &str, etc: &Path) -> bool {
     let switch = fs::read_to_string(etc.join("nsswitch.conf")).unwrap_or_default();
     let sources = switch.lines().map(code).find_map(|line| Some(line.trim_start().strip_prefix("hosts:")?.to_owned()));
     for source in sources.as_deref().unwrap_or("files dns").split_whitespace() {
@@ -49,6 +49,6 @@ fn a_name_server_is_needed_where_nobody_here_knows_the_name() {
     ] {
         fs::write(etc.path().join("hosts"), hosts).unwrap();
         fs::write(etc.path().join("nsswitch.conf"), switch).unwrap();
-        assert_eq!(needs_server("alpha", etc.path()), needed, "{hosts} {switch}");
+        assert_eq!(needs_dns("alpha", etc.path()), needed, "{hosts} {switch}");
     }
 }

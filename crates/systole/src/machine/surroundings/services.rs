@@ -4,11 +4,11 @@
 mod empty;
 
 use super::entries;
-use crate::machine::scripts::{cannot_answer, has_protocol_2, is_copy};
+use crate::machine::scripts::{has_protocol_2, is_replica_script, lacks_status_action};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use systole_config::Catalogue;
+use systole_config::ResourceCatalogue;
 
 /// The systemd unit directories, in order of precedence.
 pub const UNIT_DIRECTORIES: [&str; 5] = [
@@ -21,7 +21,7 @@ pub const UNIT_DIRECTORIES: [&str; 5] = [
 
 /// Lists everything that can be used as a resource. Only units mentioned in `written`, the text of haresources, are
 /// parsed.
-pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
+pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
     let ocf = entries(Path::new("/usr/lib/ocf/resource.d")).flat_map(|provider| {
         let name = name(&provider);
         scripts(&provider).into_keys().map(move |agent| (name.clone(), agent))
@@ -29,10 +29,10 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
     let (resource_d, lsb) = (scripts(&configuration.join("resource.d")), scripts(Path::new("/etc/init.d")));
     let shipped = shipped().map(|directory| scripts(&directory)).unwrap_or_default();
     let reporting = resource_d.values().chain(shipped.values()).filter(|path| has_protocol_2(path)).cloned().collect();
-    let copies = resource_d.values().chain(shipped.values()).filter(|path| is_copy(path)).cloned().collect();
+    let copies = resource_d.values().chain(shipped.values()).filter(|path| is_replica_script(path)).cloned().collect();
     let is_written = |unit: &str| unit.split(['@', '.']).next().is_some_and(|name| written.contains(name));
-    let deaf = resource_d.values().chain(lsb.values()).filter(|path| cannot_answer(path)).cloned().collect();
-    let Units { usable, masked } = units(UNIT_DIRECTORIES.map(Path::new));
+    let deaf = resource_d.values().chain(lsb.values()).filter(|path| lacks_status_action(path)).cloned().collect();
+    let UnitFiles { usable, masked } = units(UNIT_DIRECTORIES.map(Path::new));
     let mut aliases = aliases(UNIT_DIRECTORIES.map(Path::new));
     let unknown: BTreeSet<String> = written
         .split_whitespace()
@@ -41,15 +41,19 @@ pub fn catalogue(configuration: &Path, written: &str) -> Catalogue {
         .map(|name| if name.contains('.') { name.to_owned() } else { format!("{name}.service") })
         .filter(|unit| !usable.contains(unit))
         .collect();
-    aliases.extend(asleep(&unknown, UNIT_DIRECTORIES.map(Path::new)));
-    Catalogue {
+    aliases.extend(disabled_aliases(&unknown, UNIT_DIRECTORIES.map(Path::new)));
+    ResourceCatalogue {
         resource_d,
         shipped,
-        copies,
+        replica_scripts: copies,
         reporting,
         lsb,
-        deaf,
-        empty: usable.iter().filter(|unit| is_written(unit) && empty::is(unit, Path::new("/"))).cloned().collect(),
+        without_status: deaf,
+        empty: usable
+            .iter()
+            .filter(|unit| is_written(unit) && empty::has_no_process(unit, Path::new("/")))
+            .cloned()
+            .collect(),
         units: usable,
         masked,
         aliases,
@@ -64,7 +68,7 @@ fn shipped() -> Option<PathBuf> {
 }
 
 /// Services that are started at boot, without `.service`.
-pub fn enabled(catalogue: &Catalogue) -> Vec<String> {
+pub fn enabled(catalogue: &ResourceCatalogue) -> Vec<String> {
     let mut found = BTreeSet::new();
     for runlevel in ["rcS.d", "rc2.d", "rc3.d", "rc4.d", "rc5.d"] {
         found.extend(started_in(&Path::new("/etc").join(runlevel)));
@@ -107,13 +111,13 @@ fn may_be_unit(name: &str) -> bool {
     plain && !["IPaddr", "IPaddr2", "IPv6addr", "MailTo", "apache"].contains(&name)
 }
 
-struct Units {
+struct UnitFiles {
     usable: BTreeSet<String>,
     masked: BTreeSet<String>,
 }
 
 /// Unit files; one that is masked (a link to /dev/null) in an earlier directory hides those of later ones.
-fn units<'a>(directories: impl IntoIterator<Item = &'a Path>) -> Units {
+fn units<'a>(directories: impl IntoIterator<Item = &'a Path>) -> UnitFiles {
     let mut seen: BTreeMap<String, Option<bool>> = BTreeMap::new();
     let suffixes = ["service", "socket", "target", "mount", "timer", "path"];
     for path in directories.into_iter().flat_map(|d| entries(d).collect::<Vec<_>>()) {
@@ -124,12 +128,15 @@ fn units<'a>(directories: impl IntoIterator<Item = &'a Path>) -> Units {
         }
     }
     let all = |state| seen.iter().filter(move |(_, seen)| **seen == state).map(|(name, _)| name.clone()).collect();
-    Units { usable: all(Some(true)), masked: all(Some(false)) }
+    UnitFiles { usable: all(Some(true)), masked: all(Some(false)) }
 }
 
 /// Maps each of `names` to the disabled unit that declares it with `Alias=`. This reads every unit file, so it is used
 /// only for names that were not found otherwise.
-fn asleep<'a>(names: &BTreeSet<String>, directories: impl IntoIterator<Item = &'a Path>) -> BTreeMap<String, String> {
+fn disabled_aliases<'a>(
+    names: &BTreeSet<String>,
+    directories: impl IntoIterator<Item = &'a Path>,
+) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
     if names.is_empty() {
         return found;
@@ -192,16 +199,17 @@ mod tests {
         for unit in ["masked.service", "apache2.service", "readme.txt"] {
             fs::write(second.path().join(unit), "").unwrap();
         }
-        let Units { usable, masked } = units([first.path(), second.path()]);
+        let UnitFiles { usable, masked } = units([first.path(), second.path()]);
         assert_eq!((usable, masked), (["apache2.service".to_owned()].into(), ["masked.service".to_owned()].into()));
     }
 
     /// Managed services must be disabled, and `systemctl disable` removes aliases, as for Debian's redis-server.
     #[test]
-    fn a_name_that_comes_with_the_enabling_is_known_without_it() {
+    fn alias_of_a_disabled_unit_is_found() {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("redis-server.service"), "[Install]\nAlias=redis.service other.service\n").unwrap();
-        let asleep = |names: &[&str]| asleep(&names.iter().map(|name| (*name).to_owned()).collect(), [root.path()]);
+        let asleep =
+            |names: &[&str]| disabled_aliases(&names.iter().map(|name| (*name).to_owned()).collect(), [root.path()]);
         let own = |name: &str| (name.to_owned(), "redis-server.service".to_owned());
         assert_eq!(asleep(&["redis.service", "alpha.service"]), [own("redis.service")].into());
         assert_eq!(asleep(&[]), BTreeMap::new());

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 
-fn why(path: &Path) -> Why {
+fn why(path: &Path) -> FileReadError {
     source(path).unwrap_err().why
 }
 
@@ -14,10 +14,10 @@ fn each_kind_of_unreadable_file_is_told_apart() {
     fs::write(at("long"), vec![b'#'; FILE_MAX + 1]).unwrap();
     let status = std::process::Command::new("mkfifo").arg(at("pipe")).status().unwrap();
     assert!(status.success());
-    assert_eq!(why(&at("absent")), Why::Absent);
-    assert_eq!(why(&at("directory")), Why::Directory);
-    assert_eq!(why(&at("long")), Why::TooLong);
-    assert_eq!(why(&at("pipe")), Why::Other("not a regular file".into()));
+    assert_eq!(why(&at("absent")), FileReadError::Absent);
+    assert_eq!(why(&at("directory")), FileReadError::Directory);
+    assert_eq!(why(&at("long")), FileReadError::TooLong);
+    assert_eq!(why(&at("pipe")), FileReadError::Other("not a regular file".into()));
 }
 
 #[test]

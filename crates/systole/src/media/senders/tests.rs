@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use systole_wire::{Frame, Keys, Method, Value, encode_net};
+use systole_wire::{DigestMethod, FieldValue, Frame, KeyRing, encode_net};
 
 const PAUSE: u64 = 1_000;
 
@@ -14,49 +14,53 @@ fn ip(last: u8) -> IpAddr {
     IpAddr::from([192, 168, 1, last])
 }
 
-fn senders(others: &[&str]) -> Senders {
-    let sender =
-        |n: &&str| Sender { node: name(n), addresses: BTreeSet::new(), newest: BTreeMap::new(), passed_ns: [None; 2] };
-    Senders { others: others.iter().map(sender).collect(), pause_ns: PAUSE }
+fn senders(others: &[&str]) -> PeerSources {
+    let sender = |n: &&str| PeerSource {
+        node: name(n),
+        addresses: BTreeSet::new(),
+        newest: BTreeMap::new(),
+        passed_ns: [None; 2],
+    };
+    PeerSources { others: others.iter().map(sender).collect(), pause_ns: PAUSE }
 }
 
 fn from(sender: &str) -> Vec<u8> {
     let mut frame = Frame::new();
-    frame.push("t", Value::Text(b"status")).unwrap();
-    frame.push("src", Value::Text(sender.as_bytes())).unwrap();
-    encode_net(&frame, &Keys::new(1, [(1, Method::Sha1, b"other".to_vec())]).unwrap())
+    frame.push("t", FieldValue::Text(b"status")).unwrap();
+    frame.push("src", FieldValue::Text(sender.as_bytes())).unwrap();
+    encode_net(&frame, &KeyRing::new(1, [(1, DigestMethod::Sha1, b"other".to_vec())]).unwrap())
 }
 
 #[test]
-fn a_refused_frame_is_of_whom_it_names_and_placed_where_that_one_was_believed() {
+fn rejected_frame_is_attributed_by_name_and_known_address() {
     let mut senders = senders(&["beta"]);
     senders.learn(&name("beta"), ip(2));
     senders.learn(&name("nobody"), ip(9));
-    let refused = |placed| Some(Refused { node: name("beta"), why: Refusal::Key, placed });
-    assert_eq!(senders.of_datagram(&from("beta"), ip(2), Refusal::Key, 1), refused(true));
-    assert_eq!(senders.of_datagram(&from("beta"), ip(9), Refusal::Key, 1), refused(false));
+    let refused = |placed| Some(RejectedFrame { node: name("beta"), why: RejectReason::Key, placed });
+    assert_eq!(senders.of_datagram(&from("beta"), ip(2), RejectReason::Key, 1), refused(true));
+    assert_eq!(senders.of_datagram(&from("beta"), ip(9), RejectReason::Key, 1), refused(false));
     for other in ["alpha", "beta2", "somebody-of-another-cluster"] {
-        assert_eq!(senders.of_datagram(&from(other), ip(2), Refusal::Key, 1), None, "{other}");
+        assert_eq!(senders.of_datagram(&from(other), ip(2), RejectReason::Key, 1), None, "{other}");
     }
 }
 
 #[test]
-fn of_a_flood_one_frame_in_a_pause_is_passed_on_and_no_stranger_crowds_out_the_true_place() {
+fn flood_is_rate_limited_without_hiding_the_known_address() {
     let mut senders = senders(&["beta"]);
     senders.learn(&name("beta"), ip(2));
     let mut passed = 0;
     for now in 0..10 * PAUSE {
-        passed += usize::from(senders.of_datagram(&from("beta"), ip(9), Refusal::Key, now).is_some());
+        passed += usize::from(senders.of_datagram(&from("beta"), ip(9), RejectReason::Key, now).is_some());
     }
     assert_eq!(passed, 10);
-    assert!(senders.of_datagram(&from("beta"), ip(2), Refusal::Key, 10 * PAUSE - 1).is_some_and(|r| r.placed));
+    assert!(senders.of_datagram(&from("beta"), ip(2), RejectReason::Key, 10 * PAUSE - 1).is_some_and(|r| r.placed));
 }
 
 #[test]
 fn at_the_end_of_a_serial_line_is_the_only_other_node_and_with_more_nobody_knows() {
-    let refused = senders(&["beta"]).of_line(Refusal::Version, 1);
-    assert_eq!(refused, Some(Refused { node: name("beta"), why: Refusal::Version, placed: true }));
-    assert_eq!(senders(&["beta", "gamma"]).of_line(Refusal::Version, 1), None);
+    let refused = senders(&["beta"]).of_line(RejectReason::Version, 1);
+    assert_eq!(refused, Some(RejectedFrame { node: name("beta"), why: RejectReason::Version, placed: true }));
+    assert_eq!(senders(&["beta", "gamma"]).of_line(RejectReason::Version, 1), None);
 }
 
 #[test]
@@ -75,7 +79,7 @@ fn a_replayed_frame_teaches_no_address() {
         to_uuid: None,
         generation: Some(Generation(7)),
         sequence: Some(Sequence(sequence)),
-        body: systole_core::Body::Status {
+        body: systole_core::MessageBody::Status {
             state: systole_core::NodeState::Active,
             deadtime_ms: None,
             flow_control: true,
@@ -83,9 +87,9 @@ fn a_replayed_frame_teaches_no_address() {
         },
     };
     let mut senders = senders(&["beta"]);
-    senders.heard(0, &frame(5), ip(2));
-    senders.heard(0, &frame(4), ip(66));
-    senders.heard(0, &frame(5), ip(66));
-    senders.heard(1, &frame(5), ip(3));
+    senders.received(0, &frame(5), ip(2));
+    senders.received(0, &frame(4), ip(66));
+    senders.received(0, &frame(5), ip(66));
+    senders.received(1, &frame(5), ip(3));
     assert_eq!(senders.of(None), [ip(2), ip(3)]);
 }

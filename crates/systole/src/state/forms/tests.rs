@@ -1,10 +1,11 @@
 //! Tests round trips, bit flips and truncation of the three formats.
 #![allow(clippy::unwrap_used)]
 
-use super::{Life, checksum, generation, generation_text, life, life_text, unsealed, uuid};
+use super::{StoredIdentity, checksum, generation, generation_text, life, life_text, uuid, verify_checksum};
 use systole_core::{Generation, Uuid};
 
-const KNOWN: Life = Life { uuid: Uuid(*b"sixteen of bytes"), generation: Generation(1_795_368_773) };
+const KNOWN: StoredIdentity =
+    StoredIdentity { uuid: Uuid(*b"sixteen of bytes"), generation: Generation(1_795_368_773) };
 
 #[test]
 fn the_generation_is_sixteen_bytes_as_heartbeat_writes_it() {
@@ -41,8 +42,8 @@ fn a_life_with_any_bit_wrong_or_any_end_missing_is_none() {
 
 #[test]
 fn a_seal_in_other_letters_is_none() {
-    let line = super::sealed("beta 1 2");
-    assert_eq!(unsealed(line.trim_end()), Some("beta 1 2"));
-    assert_eq!(unsealed(&line.trim_end().to_uppercase()), None);
-    assert_eq!(unsealed("beta"), None);
+    let line = super::with_checksum("beta 1 2");
+    assert_eq!(verify_checksum(line.trim_end()), Some("beta 1 2"));
+    assert_eq!(verify_checksum(&line.trim_end().to_uppercase()), None);
+    assert_eq!(verify_checksum("beta"), None);
 }

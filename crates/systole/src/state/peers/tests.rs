@@ -1,15 +1,15 @@
 //! Tests round trips, damage and merging of the state file `peers`.
 #![allow(clippy::unwrap_used)]
 
-use super::{Heard, Peers, join, parse, text};
+use super::{StoredPeer, StoredPeers, join, parse, text};
 use systole_core::{Generation, GroupId, NodeName, Sequence};
 
-fn entry(name: &str, life: u64, number: u64, unstopped: &[u32]) -> (NodeName, Heard) {
+fn entry(name: &str, life: u64, number: u64, unstopped: &[u32]) -> (NodeName, StoredPeer) {
     let unstopped = unstopped.iter().copied().map(GroupId).collect();
-    (NodeName::new(name).unwrap(), Heard { life: Generation(life), number: Sequence(number), unstopped })
+    (NodeName::new(name).unwrap(), StoredPeer { life: Generation(life), number: Sequence(number), unstopped })
 }
 
-fn two() -> Peers {
+fn two() -> StoredPeers {
     [entry("alpha", 1_795_370_102, 70_001, &[]), entry("beta.test.local", 7, u64::MAX, &[10, u32::MAX])].into()
 }
 
@@ -18,7 +18,7 @@ fn what_is_written_is_read() {
     let written = text(&two());
     assert!(written.starts_with("alpha 1795370102 70001 "), "{written}");
     assert_eq!(parse(written.as_bytes()), (two(), None));
-    assert_eq!(parse(b""), (Peers::new(), None));
+    assert_eq!(parse(b""), (StoredPeers::new(), None));
 }
 
 #[test]
@@ -30,13 +30,14 @@ fn damaged_lines_are_named_and_the_others_kept() {
     assert_eq!(peers, two());
     assert_eq!(damage.as_deref(), Some("cannot parse line 2, 3, 4, 5"));
     let (peers, damage) = parse(&[b'\n'; 64]);
-    assert_eq!(peers, Peers::new());
+    assert_eq!(peers, StoredPeers::new());
     assert!(damage.unwrap().ends_with("9, 10, ..."));
 }
 
 #[test]
-fn of_two_places_the_later_one_is_known_and_what_was_said_last_of_one_place() {
-    let mut peers: Peers = [entry("beta", 500, 9, &[3]), entry("gamma", 1, 1, &[3]), entry("delta", 2, 2, &[3])].into();
+fn merge_keeps_the_newer_entry() {
+    let mut peers: StoredPeers =
+        [entry("beta", 500, 9, &[3]), entry("gamma", 1, 1, &[3]), entry("delta", 2, 2, &[3])].into();
     join(&mut peers, [entry("beta", 499, 1000, &[]), entry("gamma", 1, 2, &[4]), entry("delta", 2, 2, &[])].into());
     assert_eq!(peers, [entry("beta", 500, 9, &[3]), entry("gamma", 1, 2, &[4]), entry("delta", 2, 2, &[])].into());
 }

@@ -1,21 +1,21 @@
 //! Tests the weekly heartbeat gap statistics.
 #![allow(clippy::unwrap_used)]
 
-use super::{Book, add, change_keepalive, keepalive, keepalive_line, parse, text, week};
+use super::{DailyGaps, add, change_keepalive, keepalive, keepalive_line, parse, text, week};
 use std::time::Duration;
-use systole_core::{NodeName, Observed};
+use systole_core::{NodeName, ObservedGaps};
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()
 }
 
-fn seen(worst_ms: u64, for_s: u64) -> Observed {
-    Observed { worst_ms, for_s, pulse_ms: 0 }
+fn seen(worst_ms: u64, for_s: u64) -> ObservedGaps {
+    ObservedGaps { worst_ms, for_s, probe_gap_ms: 0 }
 }
 
 #[test]
 fn a_week_is_the_worst_of_its_days_and_forgets_the_eighth() {
-    let mut book = Book::new();
+    let mut book = DailyGaps::new();
     for (day, worst) in (20_000..).zip([900, 300, 200, 400, 200, 200, 200, 200]) {
         add(&mut book, &beta(), day, seen(worst, 600));
         add(&mut book, &beta(), day, seen(100, 600));
@@ -29,20 +29,20 @@ fn a_week_is_the_worst_of_its_days_and_forgets_the_eighth() {
 
 #[test]
 fn what_is_written_is_read_and_one_damaged_line_makes_all_of_it_unknown() {
-    let mut book = Book::new();
+    let mut book = DailyGaps::new();
     add(&mut book, &beta(), 20_000, seen(900, 600));
     add(&mut book, &beta(), 20_001, seen(100, 600));
     let whole = text(&book);
     assert_eq!(parse(whole.as_bytes(), &[beta()]), book);
-    assert_eq!(parse(whole.as_bytes(), &[]), Book::new(), "a node that is not in ha.cf");
-    assert_eq!(parse(whole.replace("900", "901").as_bytes(), &[beta()]), Book::new());
-    assert_eq!(parse(b"\xff\n", &[beta()]), Book::new());
+    assert_eq!(parse(whole.as_bytes(), &[]), DailyGaps::new(), "a node that is not in ha.cf");
+    assert_eq!(parse(whole.replace("900", "901").as_bytes(), &[beta()]), DailyGaps::new());
+    assert_eq!(parse(b"\xff\n", &[beta()]), DailyGaps::new());
 }
 
 #[test]
 fn a_new_keepalive_keeps_the_lateness_and_earlier_readers_skip_its_line() {
     let (slow, fast) = (Duration::from_secs(2), Duration::from_millis(200));
-    let mut book = Book::new();
+    let mut book = DailyGaps::new();
     add(&mut book, &beta(), 20_000, seen(2030, 600));
     let file = keepalive_line(slow) + &text(&book);
     assert_eq!((keepalive(file.as_bytes()), keepalive(text(&book).as_bytes())), (Some(slow), None));

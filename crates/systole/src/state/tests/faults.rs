@@ -1,20 +1,20 @@
 //! Tests transient errors, a dead disk and a full disk. Each value must be either written or reported as failed.
 
-use super::{Count, GENERATION, LIFE, Medium, Model, NEW, OLD, PEERS, Trouble, UUID};
+use super::{CaseCount, DiskImage, DiskModel, GENERATION, InjectedFault, LIFE, NEW, OLD, PEERS, UUID};
 use super::{heard, known, lived, run, start, starts_above, with};
 use systole_core::Generation;
 
 #[test]
 fn one_failed_call_and_then_a_power_cut_anywhere() {
-    let mut count = Count::default();
+    let mut count = CaseCount::default();
     let before = lived(1234);
-    let whole = Model::new(&before, Trouble::Nothing);
+    let whole = DiskModel::new(&before, InjectedFault::Nothing);
     start(&whole);
     run(&whole, 2000, 5678).unwrap();
     for failing in 0..whole.calls() {
         let mut cut = failing + 1;
         loop {
-            let disk = Model::new(&before, Trouble::Once(failing, cut));
+            let disk = DiskModel::new(&before, InjectedFault::Once(failing, cut));
             start(&disk);
             let begun = disk.calls() <= cut;
             let kept = run(&disk, 2000, 5678).is_ok();
@@ -22,7 +22,7 @@ fn one_failed_call_and_then_a_power_cut_anywhere() {
             // A failed write was either retried successfully or reported.
             for medium in disk.after_power_cut() {
                 count.outcomes += 1;
-                let (identity, _) = start(&Model::new(&medium, Trouble::Nothing));
+                let (identity, _) = start(&DiskModel::new(&medium, InjectedFault::Nothing));
                 assert_eq!(identity.uuid, OLD, "call {failing}, cut {cut}: {medium:?}");
                 let said = if kept { 2000 } else { 1000 + u64::from(begun) };
                 assert!(identity.generation.0 > said, "call {failing}, cut {cut}: {medium:?}");
@@ -42,10 +42,10 @@ fn one_failed_call_and_then_a_power_cut_anywhere() {
 #[test]
 fn a_failed_sync_is_followed_by_a_new_file_and_not_by_a_second_sync() {
     let before = lived(1234);
-    let calls = Model::new(&before, Trouble::Nothing);
+    let calls = DiskModel::new(&before, InjectedFault::Nothing);
     run(&calls, 2000, 5678).unwrap();
     for call in 0..calls.calls() {
-        let disk = Model::new(&before, Trouble::Once(call, usize::MAX));
+        let disk = DiskModel::new(&before, InjectedFault::Once(call, usize::MAX));
         if run(&disk, 2000, 5678).is_ok() {
             for medium in disk.after_power_cut() {
                 let identity = starts_above(&with(medium, "peers.damaged", None), 2000);
@@ -57,10 +57,10 @@ fn a_failed_sync_is_followed_by_a_new_file_and_not_by_a_second_sync() {
 
 #[test]
 fn a_disk_that_dies_anywhere_lets_the_node_start_and_says_so() {
-    let whole = Model::new(&lived(1234), Trouble::Nothing);
+    let whole = DiskModel::new(&lived(1234), InjectedFault::Nothing);
     start(&whole);
     for call in 0..whole.calls() {
-        let disk = Model::new(&lived(1234), Trouble::Dead(call));
+        let disk = DiskModel::new(&lived(1234), InjectedFault::Dead(call));
         let (identity, warnings) = start(&disk);
         assert!(warnings.iter().any(|text| text.contains("cannot write to /state: ")), "call {call}: {warnings:?}");
         let reads_were_good = call >= 5;
@@ -77,8 +77,8 @@ fn a_disk_that_dies_anywhere_lets_the_node_start_and_says_so() {
 
 #[test]
 fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
-    for before in [lived(1234), Medium::new(), with(lived(1234), UUID, Some(b"short"))] {
-        let disk = Model::new(&before, Trouble::Full);
+    for before in [lived(1234), DiskImage::new(), with(lived(1234), UUID, Some(b"short"))] {
+        let disk = DiskModel::new(&before, InjectedFault::Full);
         let (identity, warnings) = start(&disk);
         assert_eq!(identity.uuid, if before.is_empty() { NEW } else { OLD });
         assert!(warnings.iter().any(|text| text.contains("cannot write to /state: hb_")), "{warnings:?}");
@@ -86,7 +86,7 @@ fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
         let left = disk.content();
         let extra = left.keys().find(|name| name.contains(".new"));
         assert_eq!(extra, None, "half a file takes the room that is missing");
-        let room = Model::new(&left, Trouble::Nothing);
+        let room = DiskModel::new(&left, InjectedFault::Nothing);
         assert_eq!(run(&room, identity.generation.0, 5678).map(|names| names.contains(&GENERATION)), Ok(true));
         for medium in room.after_power_cut() {
             assert_eq!(starts_above(&medium, identity.generation.0).known, known(&heard(5678)));
@@ -96,7 +96,7 @@ fn a_full_disk_is_a_warning_and_hands_writes_when_there_is_room() {
 
 #[test]
 fn what_is_there_already_is_not_written_again() {
-    let disk = Model::new(&lived(1234), Trouble::Nothing);
+    let disk = DiskModel::new(&lived(1234), InjectedFault::Nothing);
     assert_eq!(run(&disk, 1000, 1234), Ok(vec![]));
     assert_eq!(run(&disk, 900, 1000), Ok(vec![]), "numbers only grow, also when a writer is late");
     assert_eq!(disk.content(), lived(1234));
@@ -105,16 +105,16 @@ fn what_is_there_already_is_not_written_again() {
 #[test]
 fn what_was_taken_away_or_set_back_is_put_back() {
     for name in [GENERATION, LIFE, PEERS] {
-        let disk = Model::new(&with(lived(1234), name, None), Trouble::Nothing);
+        let disk = DiskModel::new(&with(lived(1234), name, None), InjectedFault::Nothing);
         assert_eq!(run(&disk, 1000, 1234), Ok(vec![name]));
         assert_eq!(disk.content(), lived(1234));
     }
-    let older = Model::new(&with(lived(12), GENERATION, Some(b"            900\n")), Trouble::Nothing);
+    let older = DiskModel::new(&with(lived(12), GENERATION, Some(b"            900\n")), InjectedFault::Nothing);
     assert_eq!(run(&older, 1000, 1234), Ok(vec![GENERATION, PEERS]));
     assert_eq!(older.content(), lived(1234));
-    let other = Model::new(&with(lived(1234), UUID, None), Trouble::Nothing);
+    let other = DiskModel::new(&with(lived(1234), UUID, None), InjectedFault::Nothing);
     assert_eq!(run(&other, 1000, 1234), Ok(vec![]), "somebody wants another identity at the next start");
-    let nothing = Model::new(&Medium::new(), Trouble::Nothing);
+    let nothing = DiskModel::new(&DiskImage::new(), InjectedFault::Nothing);
     assert_eq!(run(&nothing, 1000, 1234), Ok(vec![GENERATION, UUID, LIFE, PEERS]));
     assert_eq!(nothing.content(), lived(1234));
 }

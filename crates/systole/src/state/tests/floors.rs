@@ -1,21 +1,21 @@
 //! Tests the real core with a `peers` file after a power failure: it must accept new frames and reject replays.
 
-use super::{Count, Model, every_point, heard, lived, node, run, starts_above};
+use super::{CaseCount, DiskModel, every_point, heard, lived, node, run, starts_above};
 use std::collections::BTreeSet;
 use systole_core::{
-    Body, Cluster, Generation, Identity, Input, LinkName, Message, Moment, NodeState, Output, Sequence,
+    Cluster, Generation, Input, LinkName, Message, MessageBody, Moment, NodeIdentity, NodeState, Output, Sequence,
 };
 
 /// Returns true if a node with this identity accepts beta's frame as new.
-fn takes(identity: &Identity, life: u64, number: u64) -> bool {
+fn takes(identity: &NodeIdentity, life: u64, number: u64) -> bool {
     let settings = crate::hands::tests::begin(std::path::Path::new("/x")).configuration.core;
     let mut core = Cluster::new(settings, identity.clone(), Moment::default());
-    let body = Body::Status { state: NodeState::Active, deadtime_ms: None, flow_control: false, beat: None };
+    let body = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: false, beat: None };
     let (generation, sequence) = (Some(Generation(life)), Some(Sequence(number)));
     let message = Message { from: node("beta"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
-    core.handle(Moment::default(), Input::Heard { link: LinkName("eth0".into()), message });
+    core.handle(Moment::default(), Input::Received { link: LinkName("eth0".into()), message });
     std::iter::from_fn(|| Some(core.poll()).filter(|output| !matches!(output, Output::SleepUntil(_))))
-        .any(|output| matches!(output, Output::RememberPeer { sequence, .. } if sequence == Sequence(number)))
+        .any(|output| matches!(output, Output::PersistPeer { sequence, .. } if sequence == Sequence(number)))
 }
 
 #[test]
@@ -23,8 +23,8 @@ fn whatever_power_leaves_the_next_frame_is_taken_and_the_recording_is_not() {
     let seen = std::cell::RefCell::new(BTreeSet::new());
     every_point(
         &lived(1234),
-        &mut Count::default(),
-        |disk: &Model| drop(run(disk, 2000, 5678)),
+        &mut CaseCount::default(),
+        |disk: &DiskModel| drop(run(disk, 2000, 5678)),
         |medium, ended| {
             let identity = starts_above(medium, 1000);
             if !seen.borrow_mut().insert((identity.known.clone(), ended)) {

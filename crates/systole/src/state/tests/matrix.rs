@@ -1,10 +1,10 @@
 //! Tests recovery in a real directory from truncation, bit flips, garbage, wrong file types, old backups and a clock
 //! that was set back.
 
-use super::{GENERATION, LIFE, Medium, NEW, OLD, PEERS, UUID, heard, known, lived};
-use crate::state::{Directory, Store, Writer, load};
+use super::{DiskImage, GENERATION, LIFE, NEW, OLD, PEERS, UUID, heard, known, lived};
+use crate::state::{DiskDirectory, StateStore, WriterProcess, load};
 use std::path::Path;
-use systole_core::{Generation, Identity};
+use systole_core::{Generation, NodeIdentity};
 
 /// Returns damaged variants of a file, each with a label for assertion messages.
 fn damages(good: &[u8]) -> Vec<(String, Vec<u8>)> {
@@ -25,14 +25,14 @@ fn quick_directory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
 
-fn lay(dir: &Path, medium: &Medium) {
+fn lay(dir: &Path, medium: &DiskImage) {
     for (name, content) in medium {
         std::fs::write(dir.join(name), content).unwrap();
     }
 }
 
-fn start(dir: &Path, now_s: u64) -> (Identity, Vec<String>) {
-    load(&Store::new(Directory::new(dir), Writer::Heart), dir, now_s, || Ok(NEW)).unwrap()
+fn start(dir: &Path, now_s: u64) -> (NodeIdentity, Vec<String>) {
+    load(&StateStore::new(DiskDirectory::new(dir), WriterProcess::Heart), dir, now_s, || Ok(NEW)).unwrap()
 }
 
 #[test]

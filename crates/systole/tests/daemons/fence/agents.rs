@@ -1,13 +1,13 @@
 //! Runs `systole fence test` with those of Debian's fence agents that need special handling.
 
-use crate::pair::{Member, Pair, write};
+use crate::pair::{TestNode, TestPair, write};
 use crate::witness::{PATIENT_TIMES, THIRD, says, shows, three};
-use systole_lab::{Process, require_program};
+use systole_lab::{LabProcess, require_program};
 
 const ASK: &[&str] = &["fence", "test", "beta", "--ask-only"];
 
 /// Starts a mock BMC with a self-signed certificate, which reports that its machine is on.
-pub fn redfish_board(pair: &Pair, pi: &Member) -> Process {
+pub fn redfish_board(pair: &TestPair, pi: &TestNode) -> LabProcess {
     ["fence_redfish", "openssl"].into_iter().for_each(require_program);
     for (path, json) in [
         ("redfish/v1", r#"{"Systems": {"@odata.id": "/systems"}}"#),
@@ -23,7 +23,7 @@ pub fn redfish_board(pair: &Pair, pi: &Member) -> Process {
     board
 }
 
-fn with_the_line_of_the_manual() -> (Pair, Member, Process) {
+fn with_the_line_of_the_manual() -> (TestPair, TestNode, LabProcess) {
     let manual = crate::documents::document("docs/fencing.md");
     let line = manual.lines().find(|line| line.starts_with("#@ fence beta fence_redfish")).unwrap();
     let (pair, pi) = three(PATIENT_TIMES, &line.replace("10.0.0.12", THIRD));

@@ -1,7 +1,7 @@
 //! Fence lines that are accepted but give no protection, and the handling of their secrets.
 
-use crate::http::{Server, response};
-use crate::pair::{CLIENT, HARESOURCES, Pair, pair_with, patient_pair};
+use crate::http::{MockHttpServer, response};
+use crate::pair::{CLIENT, HARESOURCES, TestPair, pair_with, patient_pair};
 use crate::witness::{says, shows};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,9 +13,9 @@ fn line(node: &str, plug: u8) -> String {
 }
 
 /// A pair with these fences, on a power strip that reports every plug as on.
-fn with_fences(fences: [(&str, u8); 2]) -> (Pair, Server) {
+fn with_fences(fences: [(&str, u8); 2]) -> (TestPair, MockHttpServer) {
     let pair = patient_pair("off", HARESOURCES).with_line(&fences.map(|(node, plug)| line(node, plug)).join("\n"));
-    let strip = Server::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
+    let strip = MockHttpServer::start(pair.client.pid(), 80, |_| Some(response(200, "ON")));
     (pair, strip)
 }
 
@@ -37,7 +37,7 @@ fn an_old_line_for_no_node_degrades_the_status_and_blocks_no_reload() {
     pair.up();
     shows(&pair, &pair.alpha, 1, "line 10 of ha.cf names no node of this cluster");
     pair.edit(|text| format!("# a new first line\n{text}"));
-    pair.reload(systole_lab::Side::Alpha);
+    pair.reload(systole_lab::PairSide::Alpha);
     shows(&pair, &pair.alpha, 1, "line 11 of ha.cf names no node of this cluster");
 }
 
@@ -64,8 +64,9 @@ fn a_device_that_hangs_shows_before_its_request_times_out() {
     let mut pair = patient_pair("off", HARESOURCES).with_line(&line("beta", 2)).with_times(4, 60);
     let answers = Arc::new(AtomicBool::new(true));
     let shared = Arc::clone(&answers);
-    let _plug =
-        Server::start(pair.client.pid(), 80, move |_| shared.load(Ordering::SeqCst).then(|| response(200, "ON")));
+    let _plug = MockHttpServer::start(pair.client.pid(), 80, move |_| {
+        shared.load(Ordering::SeqCst).then(|| response(200, "ON"))
+    });
     pair.up();
     pair.wait("a good answer", |pair| Ok(super::fence(&pair.alpha)["tested_ms"].is_u64()));
     answers.store(false, Ordering::SeqCst);

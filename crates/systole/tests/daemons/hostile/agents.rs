@@ -1,10 +1,10 @@
 //! Isolation of resource scripts, and access control on the control socket: F4, F17, F18, F19.
 
 use super::frames::{beat_of, next, sha1, signed};
-use crate::pair::{Pair, pair, write};
-use systole_core::message::Hold;
-use systole_core::{Body, Message};
-use systole_lab::Stranger;
+use crate::pair::{TestPair, pair, write};
+use systole_core::message::LegacyGroupSet;
+use systole_core::{Message, MessageBody};
+use systole_lab::RogueHost;
 
 /// Arguments that a shell would expand or execute.
 const ARGUMENTS: [&str; 7] = ["$(touch${IFS}/var/owned)", "*", ";id", "`id`", "a'b\"c", "~root", "$HOME&&x|y>z"];
@@ -24,7 +24,7 @@ status) [ -e /run/spy ] && echo running || echo stopped ;;
 esac
 ";
 
-fn spied() -> (Pair, Stranger) {
+fn spied() -> (TestPair, RogueHost) {
     let line = format!("alpha IPaddr2::192.168.1.236/24/eth0:0 spy::{} apache2\n", ARGUMENTS.join("::"));
     let mut pair = pair("off", &line);
     for member in [&pair.alpha, &pair.beta] {
@@ -34,7 +34,7 @@ fn spied() -> (Pair, Stranger) {
         let others: String = kept.lines().filter(|l| !l.starts_with("haclient:")).map(|l| format!("{l}\n")).collect();
         std::fs::write(&groups, format!("{others}haclient:x:{NUMBER}:\n")).unwrap();
     }
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
 }
@@ -57,7 +57,7 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
                     ("IFS", "evil"),
                     ("BASH_FUNC_touch", "() { evil; }"),
                 ];
-                stranger.shout(&signed(&message, &fields, &sha1(1))).unwrap();
+                stranger.broadcast(&signed(&message, &fields, &sha1(1))).unwrap();
             }
         }
         let done = pair.alpha.systole(&[words]);
@@ -86,12 +86,16 @@ fn nothing_of_a_frame_and_no_descriptor_reaches_an_agent() {
     who_may_ask(&pair);
 }
 
-fn bodies() -> [Body; 3] {
-    [Body::Starting, Body::AskResources { hold: Hold::All, info: "me".into() }, Body::Other { kind: "hostile".into() }]
+fn bodies() -> [MessageBody; 3] {
+    [
+        MessageBody::Starting,
+        MessageBody::AskResources { hold: LegacyGroupSet::All, info: "me".into() },
+        MessageBody::Other { kind: "hostile".into() },
+    ]
 }
 
 /// Root has full access, members of haclient may read, and other users are rejected.
-fn who_may_ask(pair: &Pair) {
+fn who_may_ask(pair: &TestPair) {
     let shown = pair.alpha.node.run(&["stat", "-c", "%a %U:%G", "/run/systole/control"]).unwrap().out;
     assert_eq!(shown.trim(), "660 root:haclient");
     let ask = |group: &str, words: &[&str]| {

@@ -1,6 +1,6 @@
 //! Asserts that a pair was undisturbed: no group moved, both nodes stayed up, and neither log reports otherwise.
 
-use crate::pair::Pair;
+use crate::pair::TestPair;
 use std::time::Instant;
 
 /// Log messages about a dead peer or a moving group. A node that raises its generation to skip a forged sequence number
@@ -17,18 +17,18 @@ const ALARMS: [&str; 8] = [
 ];
 
 /// The start of a period in which nothing may change.
-pub struct Calm {
+pub struct QuietPeriod {
     pub from: Instant,
     said: [usize; 2],
 }
 
-impl Calm {
-    pub fn from_now(pair: &Pair) -> Calm {
-        Calm { from: Instant::now(), said: pair.both().map(|member| member.said().len()) }
+impl QuietPeriod {
+    pub fn from_now(pair: &TestPair) -> QuietPeriod {
+        QuietPeriod { from: Instant::now(), said: pair.both().map(|member| member.daemon_log().len()) }
     }
 
     /// Asserts that nothing has moved and that `owner` is active.
-    pub fn holds(&self, pair: &Pair, owner: &str, what: &str) {
+    pub fn holds(&self, pair: &TestPair, owner: &str, what: &str) {
         pair.settled(owner);
         pair.undisturbed(owner, self.from);
         for (member, other) in pair.both().into_iter().zip(["beta", "alpha"]) {
@@ -40,21 +40,21 @@ impl Calm {
     }
 
     /// No heartbeat was later than warntime. This bounds the wall clock, so it is for benchmarks on a quiet machine.
-    pub fn no_heartbeat_was_late(&self, pair: &Pair) {
+    pub fn no_heartbeat_was_late(&self, pair: &TestPair) {
         assert!(!self.lines(pair).iter().any(|line| line.contains("Late heartbeat")), "{}", pair.logs());
     }
 
     /// Returns the new lines of both logs.
-    pub fn lines(&self, pair: &Pair) -> Vec<String> {
+    pub fn lines(&self, pair: &TestPair) -> Vec<String> {
         let mut all = Vec::new();
         for (member, known) in pair.both().into_iter().zip(self.said) {
-            all.extend(member.said().get(known..).unwrap_or_default().lines().map(str::to_owned));
+            all.extend(member.daemon_log().get(known..).unwrap_or_default().lines().map(str::to_owned));
         }
         all
     }
 
     /// Returns the number of frames rejected for this reason, and the number of log lines that report them.
-    pub fn refused(&self, pair: &Pair, reason: &str) -> (u64, usize) {
+    pub fn refused(&self, pair: &TestPair, reason: &str) -> (u64, usize) {
         let lines = self.lines(pair);
         let told = lines.iter().filter(|line| line.contains(&format!("frame(s) refused ({reason})")));
         let count = |line: &String| line.split(" frame(s)").next()?.rsplit(' ').next()?.parse::<u64>().ok();

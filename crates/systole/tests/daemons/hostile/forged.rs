@@ -1,18 +1,18 @@
 //! Forged frames with a valid signature: F6, F7, F8, F9, F10, F21.
 
-use super::calm::Calm;
+use super::calm::QuietPeriod;
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
 use super::malformed::{open_pair, open_pair_over};
-use crate::pair::{HARESOURCES, MEDIA, Pair, pair, write};
+use crate::pair::{HARESOURCES, MEDIA, TestPair, pair, write};
 use crate::terminal::says;
 use std::time::Instant;
-use systole_core::message::Hold;
-use systole_core::{Body, Generation, Message};
-use systole_lab::Stranger;
-use systole_wire::Keys;
+use systole_core::message::LegacyGroupSet;
+use systole_core::{Generation, Message, MessageBody};
+use systole_lab::RogueHost;
+use systole_wire::KeyRing;
 
 /// Waits until both nodes have sent heartbeats for longer than deadtime.
-fn beaten_on(pair: &Pair, stranger: &Stranger, keys: &Keys) {
+fn wait_for_heartbeats(pair: &TestPair, stranger: &RogueHost, keys: &KeyRing) {
     let from = Instant::now();
     pair.wait("12 beats of both", |_| {
         Ok(["alpha", "beta"].iter().all(|node| beats_since(stranger, node, keys, from) >= 12))
@@ -20,48 +20,53 @@ fn beaten_on(pair: &Pair, stranger: &Stranger, keys: &Keys) {
 }
 
 #[test]
-fn one_frame_with_a_number_or_a_life_far_ahead_moves_nothing() {
+fn forged_sequence_number_or_generation_moves_nothing() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
     for (step, life) in [(400, 0), (u64::MAX / 2, 0), (0, 1), (0, 1000), (0, u64::MAX)] {
-        let calm = Calm::from_now(&pair);
+        let calm = QuietPeriod::from_now(&pair);
         for name in ["alpha", "beta"] {
             let genuine = beat_of(&stranger, name, &keys);
             let generation = genuine.generation.map(|g| Generation(g.0.saturating_add(life)));
             let ahead = Message { generation, ..next(&genuine, step, genuine.body.clone()) };
-            stranger.shout(&signed(&ahead, &[], &keys)).unwrap();
+            stranger.broadcast(&signed(&ahead, &[], &keys)).unwrap();
         }
-        beaten_on(&pair, &stranger, &keys);
+        wait_for_heartbeats(&pair, &stranger, &keys);
         calm.holds(&pair, "alpha", &format!("sequence number {step} ahead, generation {life} ahead"));
     }
 }
 
 #[test]
-fn words_of_the_old_protocol_are_nothing_between_two_that_speak_claims() {
+fn systole_peers_ignore_legacy_requests() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let key = "IPaddr2::192.168.1.236/24/eth0:0".to_owned();
     for body in [
-        Body::IpRequest { key: key.clone() },
-        Body::IpRequestReply { key: key.clone(), we_own: true, ok: true },
-        Body::Takeover { hold: Hold::All },
-        Body::AskResources { hold: Hold::All, info: "me".into() },
-        Body::AskResources { hold: Hold::All, info: "other".into() },
-        Body::AskResources { hold: Hold::All, info: "done".into() },
-        Body::Resource { hold: Hold::All, full: true, stable: Some(true), info: None },
-        Body::Resource { hold: Hold::None, full: true, stable: Some(false), info: Some("shutdown".into()) },
-        Body::Starting,
-        Body::Stonith { node: "alpha".into(), result: "OK".into() },
-        Body::Other { kind: "you_are_dead".into() },
+        MessageBody::IpRequest { key: key.clone() },
+        MessageBody::IpRequestReply { key: key.clone(), we_own: true, ok: true },
+        MessageBody::Takeover { hold: LegacyGroupSet::All },
+        MessageBody::AskResources { hold: LegacyGroupSet::All, info: "me".into() },
+        MessageBody::AskResources { hold: LegacyGroupSet::All, info: "other".into() },
+        MessageBody::AskResources { hold: LegacyGroupSet::All, info: "done".into() },
+        MessageBody::Resource { hold: LegacyGroupSet::All, full: true, stable: Some(true), info: None },
+        MessageBody::Resource {
+            hold: LegacyGroupSet::None,
+            full: true,
+            stable: Some(false),
+            info: Some("shutdown".into()),
+        },
+        MessageBody::Starting,
+        MessageBody::Stonith { node: "alpha".into(), result: "OK".into() },
+        MessageBody::Other { kind: "you_are_dead".into() },
     ] {
         for name in ["alpha", "beta"] {
             // Use the next sequence number, so that the frame is not dropped as old.
             let genuine = beat_of(&stranger, name, &keys);
-            stranger.shout(&signed(&next(&genuine, 1, body.clone()), &[], &keys)).unwrap();
+            stranger.broadcast(&signed(&next(&genuine, 1, body.clone()), &[], &keys)).unwrap();
         }
     }
-    beaten_on(&pair, &stranger, &keys);
+    wait_for_heartbeats(&pair, &stranger, &keys);
     calm.holds(&pair, "alpha", "words of the old protocol");
 }
 
@@ -69,12 +74,12 @@ fn words_of_the_old_protocol_are_nothing_between_two_that_speak_claims() {
 fn a_goodbye_in_the_name_of_a_node_that_goes_on_is_not_believed() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     for name in ["alpha", "beta"] {
         let genuine = beat_of(&stranger, name, &keys);
-        stranger.shout(&signed(&next(&genuine, 1, Body::ShutDone), &[], &keys)).unwrap();
+        stranger.broadcast(&signed(&next(&genuine, 1, MessageBody::ShutDone), &[], &keys)).unwrap();
     }
-    beaten_on(&pair, &stranger, &keys);
+    wait_for_heartbeats(&pair, &stranger, &keys);
     calm.holds(&pair, "alpha", "a goodbye");
 }
 
@@ -83,30 +88,30 @@ fn a_sender_does_not_say_how_long_it_may_be_silent() {
     // Fast failure detection would find the power cut whatever the deadtime is.
     let (mut pair, stranger) = open_pair_over(&format!("#@ fastdead off\n{MEDIA}"));
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let asking_for = |asked, step| {
         let genuine = beat_of(&stranger, "alpha", &keys);
         let mut body = genuine.body.clone();
-        if let Body::Status { deadtime_ms, .. } = &mut body {
+        if let MessageBody::Status { deadtime_ms, .. } = &mut body {
             *deadtime_ms = Some(asked);
         }
         signed(&next(&genuine, step, body), &[], &keys)
     };
     for asked in [0, 100_000_000] {
-        stranger.shout(&asking_for(asked, 1)).unwrap();
-        beaten_on(&pair, &stranger, &keys);
+        stranger.broadcast(&asking_for(asked, 1)).unwrap();
+        wait_for_heartbeats(&pair, &stranger, &keys);
         calm.holds(&pair, "alpha", &format!("a deadtime of {asked} ms"));
     }
     // Sent after the power cut, so that no genuine heartbeat replaces it.
     let last = asking_for(100_000_000, 10);
     let cut = pair.alpha.power_cut();
-    stranger.shout(&last).unwrap();
+    stranger.broadcast(&last).unwrap();
     pair.page("beta", cut);
     pair.settled("beta");
 }
 
 /// Does the status of alpha warn that frames can be forged?
-fn is_forgeable(pair: &Pair) -> bool {
+fn is_forgeable(pair: &TestPair) -> bool {
     let shown = pair.alpha.shown();
     assert!(shown["protection"]["signs"].is_object(), "{shown}");
     !shown["protection"]["open"].is_null()
@@ -116,21 +121,24 @@ fn is_forgeable(pair: &Pair) -> bool {
 fn a_leftover_crc_lets_nobody_in() {
     let mut pair = pair("off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 sha1 a-secret-of-the-test\n2 crc\n", 0o600);
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let mut last = Vec::new();
     for name in ["alpha", "beta"] {
         let genuine = beat_of(&stranger, name, &sha1(1));
-        for (step, body) in [(400, genuine.body.clone()), (1, Body::ShutDone), (2, Body::Takeover { hold: Hold::All })]
-        {
+        for (step, body) in [
+            (400, genuine.body.clone()),
+            (1, MessageBody::ShutDone),
+            (2, MessageBody::Takeover { hold: LegacyGroupSet::All }),
+        ] {
             last = signed(&next(&genuine, step, body), &[], &crc(2));
-            stranger.shout(&last).unwrap();
+            stranger.broadcast(&last).unwrap();
             pair.cable.inject(0, &last).unwrap();
         }
     }
     pair.wait("the reason in both logs", |pair| Ok(calm.refused(pair, "weak-key").1 >= 2));
-    beaten_on(&pair, &stranger, &sha1(1));
+    wait_for_heartbeats(&pair, &stranger, &sha1(1));
     calm.holds(&pair, "alpha", "frames signed with the leftover");
     assert!(!is_forgeable(&pair));
     assert!(pair.alpha.systole(&["check"]).out.contains("crc-refused"));
@@ -140,14 +148,14 @@ fn a_leftover_crc_lets_nobody_in() {
 }
 
 #[test]
-fn a_node_that_lost_its_life_number_and_its_clock_comes_back() {
+fn node_that_lost_its_generation_and_clock_rejoins() {
     let mut pair = pair("off", HARESOURCES);
     // Simulate a clock that was years ahead. Without this file, the next generation is derived from the clock and is
     // lower.
     let file = pair.beta.node.disk("/var/lib/heartbeat/hb_generation");
     std::fs::write(&file, format!("{:>15}\n", 4_000_000_000_u64)).unwrap();
     pair.up();
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     pair.beta.stop();
     std::fs::remove_file(&file).unwrap();
     std::fs::remove_file(file.with_file_name("life")).unwrap();
@@ -166,7 +174,7 @@ fn the_way_from_crc_to_sha1_keeps_the_pair_together() {
     let (mut pair, _stranger) = open_pair();
     assert!(is_forgeable(&pair));
     assert!(pair.alpha.systole(&["status"]).out.contains("provides no authentication"));
-    assert!(pair.alpha.said().contains("Heartbeats can be forged: crc (key 1) provides no authentication"));
+    assert!(pair.alpha.daemon_log().contains("Heartbeats can be forged: crc (key 1) provides no authentication"));
     let steps = [
         "auth 1\n1 crc\n2 sha1 a-secret-of-the-test\n#@ accept 1\n",
         "auth 2\n1 crc\n2 sha1 a-secret-of-the-test\n#@ accept 1\n",

@@ -2,47 +2,47 @@
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_core::{Body, Message, NodeName, Sequence};
-use systole_lab::Stranger;
-use systole_wire::{Frame, Keys, Method, Stamp, Value, decode_datagram, encode_net, message};
+use systole_core::{Message, MessageBody, NodeName, Sequence};
+use systole_lab::RogueHost;
+use systole_wire::{DigestMethod, FieldValue, Frame, KeyRing, MessageStamp, decode_datagram, encode_net, message};
 
 pub const SECRET: &str = "a-secret-of-the-test";
 
 /// Returns a crc key, which has no secret.
-pub fn crc(number: u8) -> Keys {
-    Keys::new(number, [(number, Method::Crc, Vec::new())]).unwrap()
+pub fn crc(number: u8) -> KeyRing {
+    KeyRing::new(number, [(number, DigestMethod::Crc, Vec::new())]).unwrap()
 }
 
-pub fn sha1(number: u8) -> Keys {
-    Keys::new(number, [(number, Method::Sha1, SECRET.into())]).unwrap()
+pub fn sha1(number: u8) -> KeyRing {
+    KeyRing::new(number, [(number, DigestMethod::Sha1, SECRET.into())]).unwrap()
 }
 
 /// Encodes and signs a message with additional fields.
-pub fn signed(message: &Message, more: &[(&str, &str)], keys: &Keys) -> Vec<u8> {
+pub fn signed(message: &Message, more: &[(&str, &str)], keys: &KeyRing) -> Vec<u8> {
     encode_net(&frame(message, more), keys)
 }
 
 pub fn frame(message: &Message, more: &[(&str, &str)]) -> Frame {
-    let stamp = Stamp { sent_at_s: 1_790_000_000, load: "n/a".into(), ttl: 3 };
+    let stamp = MessageStamp { sent_at_s: 1_790_000_000, load: "n/a".into(), ttl: 3 };
     let mut frame = message::encode(message, &stamp).unwrap();
     for (name, value) in more {
-        frame.push(name, Value::Text(value.as_bytes())).unwrap();
+        frame.push(name, FieldValue::Text(value.as_bytes())).unwrap();
     }
     frame
 }
 
 /// Decodes a datagram if it verifies with these keys.
-pub fn read(bytes: &[u8], keys: &Keys) -> Option<Message> {
+pub fn read(bytes: &[u8], keys: &KeyRing) -> Option<Message> {
     let frame = decode_datagram(bytes, keys).ok()?;
     Some(message::decode(frame).ok()?.into_inner().0)
 }
 
 /// Waits for a new heartbeat from `node` and returns it.
-pub fn beat_of(stranger: &Stranger, node: &str, keys: &Keys) -> Message {
+pub fn beat_of(stranger: &RogueHost, node: &str, keys: &KeyRing) -> Message {
     let (from, limit) = (Instant::now(), Duration::from_secs(60));
     while from.elapsed() < limit {
-        let heard = stranger.heard(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
-        let mut beats = heard.filter(|m| m.from.as_str() == node && matches!(m.body, Body::Status { .. }));
+        let heard = stranger.received(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
+        let mut beats = heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. }));
         if let Some(beat) = beats.next() {
             return beat;
         }
@@ -52,16 +52,16 @@ pub fn beat_of(stranger: &Stranger, node: &str, keys: &Keys) -> Message {
 }
 
 /// Counts the heartbeats captured from `node` since `from`.
-pub fn beats_since(stranger: &Stranger, node: &str, keys: &Keys, from: Instant) -> usize {
-    let heard = stranger.heard(from).into_iter().filter_map(|datagram| read(&datagram.bytes, keys));
-    heard.filter(|m| m.from.as_str() == node && matches!(m.body, Body::Status { .. })).count()
+pub fn beats_since(stranger: &RogueHost, node: &str, keys: &KeyRing, from: Instant) -> usize {
+    let heard = stranger.received(from).into_iter().filter_map(|datagram| read(&datagram.bytes, keys));
+    heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. })).count()
 }
 
 /// The same sender's next message with another body.
-pub fn next(of: &Message, step: u64, body: Body) -> Message {
+pub fn next(of: &Message, step: u64, body: MessageBody) -> Message {
     let sequence = of.sequence.map(|n| Sequence(n.0 + step));
     let to = Some(NodeName::new(if of.from.as_str() == "alpha" { "beta" } else { "alpha" }).unwrap());
-    let to = if matches!(body, Body::Status { .. } | Body::ShutDone) { None } else { to };
+    let to = if matches!(body, MessageBody::Status { .. } | MessageBody::ShutDone) { None } else { to };
     Message { sequence, body, to, ..of.clone() }
 }
 

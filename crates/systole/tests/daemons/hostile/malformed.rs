@@ -1,23 +1,23 @@
 //! Malformed frames, invalid node names and floods: F1, F2, F5, F14, F15.
 
-use super::calm::Calm;
+use super::calm::QuietPeriod;
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
-use crate::pair::{HARESOURCES, MEDIA, Pair, pair_over};
+use crate::pair::{HARESOURCES, MEDIA, TestPair, pair_over};
 use std::time::{Duration, Instant};
-use systole_core::{Body, Generation, Message, NodeName, Sequence};
-use systole_lab::{Stranger, Turn};
+use systole_core::{Generation, Message, MessageBody, NodeName, Sequence};
+use systole_lab::{RogueHost, TestPermit};
 use systole_wire::encode_text;
 
 /// Starts a pair with a crc key, which anyone can forge, and an attacker's machine.
-pub fn open_pair() -> (Pair, Stranger) {
+pub fn open_pair() -> (TestPair, RogueHost) {
     open_pair_over(MEDIA)
 }
 
 /// An [`open_pair`] with these lines for its links.
-pub fn open_pair_over(media: &str) -> (Pair, Stranger) {
+pub fn open_pair_over(media: &str) -> (TestPair, RogueHost) {
     let mut pair = pair_over(media, "off", HARESOURCES);
     pair.write("authkeys", "auth 1\n1 crc\n", 0o600);
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
 }
@@ -25,19 +25,19 @@ pub fn open_pair_over(media: &str) -> (Pair, Stranger) {
 #[test]
 fn frames_that_are_none_are_counted_and_move_nothing() {
     let (pair, stranger) = open_pair();
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let all = damaged();
     // One reason at a time: all of them at once may overflow the receive buffer.
     for (reason, frames) in &all {
         for bytes in frames {
-            stranger.shout(bytes).unwrap();
-            stranger.say(address("beta"), bytes).unwrap();
+            stranger.broadcast(bytes).unwrap();
+            stranger.send_to(address("beta"), bytes).unwrap();
         }
         pair.wait(&format!("{reason} in the log"), |pair| Ok(calm.refused(pair, reason).0 > 0));
     }
     calm.holds(&pair, "alpha", "damaged datagrams");
     // On the serial line too, where one damaged frame must not swallow the next good one.
-    let quiet = Calm::from_now(&pair);
+    let quiet = QuietPeriod::from_now(&pair);
     for (_, frames) in &all {
         for bytes in frames {
             pair.cable.inject(1, bytes).unwrap();
@@ -50,7 +50,7 @@ fn frames_that_are_none_are_counted_and_move_nothing() {
 }
 
 /// Asserts at most one log line per reason in ten seconds, for each of the two nodes and two links.
-fn one_line_in_ten_seconds(pair: &Pair, calm: &Calm) {
+fn one_line_in_ten_seconds(pair: &TestPair, calm: &QuietPeriod) {
     let allowed = 4 * (1 + calm.from.elapsed().as_secs() as usize / 10);
     for (reason, _) in damaged() {
         let (_, lines) = calm.refused(pair, reason);
@@ -62,20 +62,20 @@ fn one_line_in_ten_seconds(pair: &Pair, calm: &Calm) {
 fn names_cannot_forge_lines_of_the_log_or_rename_a_node() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let genuine = beat_of(&stranger, "alpha", &keys);
     let uuid = genuine.uuid;
     for name in ["eve\nalpha: info: FORGED", "eve\r\n\u{1b}[2JFORGED", "eve\u{202e}FORGED", "eve/../FORGED", "\u{1b}"] {
         let fields = [("t", "status"), ("src", name), ("seq", "1"), ("hg", "1"), ("ts", "6ab13b80"), ("st", "active")];
         let field = |(n, v): &(&str, &str)| format!("{}:(0){n}={v},", n.len() + v.len() + 4);
-        stranger.shout(&net(fields.iter().map(field).collect::<String>().as_bytes())).unwrap();
+        stranger.broadcast(&net(fields.iter().map(field).collect::<String>().as_bytes())).unwrap();
     }
     // Send valid but unknown names with the UUID of a known node.
     for i in 0..200 {
         let mut message = genuine.clone();
         message.from = NodeName::new(&format!("mallory-{i}")).unwrap();
         message.sequence = Some(Sequence(1));
-        stranger.shout(&signed(&message, &[], &keys)).unwrap();
+        stranger.broadcast(&signed(&message, &[], &keys)).unwrap();
     }
     pair.wait("the names refused", |pair| Ok(calm.refused(pair, "bad-node").0 > 0));
     pair.wait("the stranger told of", |pair| Ok(calm.lines(pair).iter().any(|line| line.contains("mallory-"))));
@@ -99,15 +99,15 @@ fn a_flood_kills_no_link_and_fills_no_log() {
 #[test]
 #[ignore = "make bench-lab"]
 fn a_flood_delays_no_heartbeat() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let (pair, calm) = flood();
     calm.no_heartbeat_was_late(&pair);
 }
 
-fn flood() -> (Pair, Calm) {
+fn flood() -> (TestPair, QuietPeriod) {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let genuine = beat_of(&stranger, "alpha", &keys);
     let wrong = [&signed(&genuine, &[], &keys)[..], b"0"].concat();
     let long = net(&[b'x'; 1200]);
@@ -117,11 +117,11 @@ fn flood() -> (Pair, Calm) {
     // Flood for longer than deadtime, so that an overwhelmed link would be declared dead.
     while Instant::now() < ends || sent < 4000 {
         for _ in 0..25 {
-            stranger.shout(&wrong).unwrap();
-            stranger.shout(&long).unwrap();
+            stranger.broadcast(&wrong).unwrap();
+            stranger.broadcast(&long).unwrap();
             sent += 2;
         }
-        stranger.say(address("beta"), &longest).unwrap();
+        stranger.send_to(address("beta"), &longest).unwrap();
         pair.cable.inject(1, b">>>\nflood\n<<<\n").unwrap();
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -142,12 +142,12 @@ fn flood() -> (Pair, Calm) {
 fn any_number_of_older_lives_is_one_line_and_no_more_beats() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let genuine = beat_of(&stranger, "alpha", &keys);
     let from = Instant::now();
     for life in 1..=1000 {
         let older = Message { generation: Some(Generation(life)), ..genuine.clone() };
-        stranger.shout(&signed(&older, &[], &keys)).unwrap();
+        stranger.broadcast(&signed(&older, &[], &keys)).unwrap();
         std::thread::sleep(Duration::from_millis(1));
     }
     pair.wait("a line of it", |pair| {
@@ -166,17 +166,17 @@ fn any_number_of_older_lives_is_one_line_and_no_more_beats() {
 fn asking_for_everything_again_is_answered_within_bounds() {
     let (pair, stranger) = open_pair();
     let keys = crc(1);
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let genuine = beat_of(&stranger, "beta", &keys);
     let (first, last) = (Sequence(1), Sequence(u64::MAX));
     let mut requests = Vec::new();
     for body in [
-        Body::Rexmit { first, last },
-        Body::Rexmit { first, last: Sequence(50) },
-        Body::Rexmit { first: last, last: first },
-        Body::RexmitRefused { first, info: "seqno too low".into() },
-        Body::Ack { sequence: last },
-        Body::Ack { sequence: first },
+        MessageBody::Rexmit { first, last },
+        MessageBody::Rexmit { first, last: Sequence(50) },
+        MessageBody::Rexmit { first: last, last: first },
+        MessageBody::RexmitRefused { first, info: "seqno too low".into() },
+        MessageBody::Ack { sequence: last },
+        MessageBody::Ack { sequence: first },
     ] {
         let mut message = next(&genuine, 0, body);
         message.sequence = None;
@@ -185,7 +185,7 @@ fn asking_for_everything_again_is_answered_within_bounds() {
     let from = Instant::now();
     for _ in 0..300 {
         for request in &requests {
-            stranger.shout(&systole_wire::encode_net(request, &keys)).unwrap();
+            stranger.broadcast(&systole_wire::encode_net(request, &keys)).unwrap();
         }
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -193,6 +193,6 @@ fn asking_for_everything_again_is_answered_within_bounds() {
     calm.holds(&pair, "alpha", "requests to send again");
     // Each of the two nodes may resend 50 messages every 240 ms, in addition to its heartbeats.
     let rounds = from.elapsed().as_millis() as usize / 240 + 1;
-    let heard = stranger.heard(from).len();
+    let heard = stranger.received(from).len();
     assert!(heard <= 2 * rounds * (50 + 5), "{heard} datagrams in answer, {rounds} rounds\n{}", pair.logs());
 }

@@ -1,36 +1,36 @@
 //! Replays of recorded frames with valid sha1 signatures: F11, F12, F13.
 
-use super::calm::Calm;
+use super::calm::QuietPeriod;
 use super::frames::{beats_since, read, sha1};
-use crate::pair::{HARESOURCES, Pair, pair};
+use crate::pair::{HARESOURCES, TestPair, pair};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use systole_core::{Body, Generation};
-use systole_lab::{Datagram, Stranger};
+use systole_core::{Generation, MessageBody};
+use systole_lab::{CapturedDatagram, RogueHost};
 
 /// Cuts the power of beta and erases its record of the peer's sequence numbers.
-pub fn cut_and_forget(pair: &mut Pair) {
+pub fn cut_and_forget(pair: &mut TestPair) {
     let record = pair.beta.node.disk("/var/lib/heartbeat/peers");
     pair.wait("the record of the peer", |_| Ok(record.exists()));
     pair.beta.power_cut();
     std::fs::remove_file(record).unwrap();
 }
 
-fn recorded(mut pair: Pair) -> (Pair, Stranger) {
-    let stranger = pair.lab.stranger("192.168.1.66/24").unwrap();
+fn recorded(mut pair: TestPair) -> (TestPair, RogueHost) {
+    let stranger = pair.lab.rogue_host("192.168.1.66/24").unwrap();
     pair.up();
     (pair, stranger)
 }
 
 /// Returns the frames of one incarnation of a node, in order.
-fn life_of(node: &str, life: Generation, heard: &[Datagram]) -> Vec<Vec<u8>> {
-    let of_it = |datagram: &&Datagram| {
+fn frames_of_generation(node: &str, life: Generation, heard: &[CapturedDatagram]) -> Vec<Vec<u8>> {
+    let of_it = |datagram: &&CapturedDatagram| {
         read(&datagram.bytes, &sha1(1)).is_some_and(|m| m.from.as_str() == node && m.generation == Some(life))
     };
     heard.iter().filter(of_it).map(|datagram| datagram.bytes.clone()).collect()
 }
 
-fn lives_of(node: &str, heard: &[Datagram]) -> Vec<Generation> {
+fn generations_of(node: &str, heard: &[CapturedDatagram]) -> Vec<Generation> {
     let messages = heard.iter().filter_map(|datagram| read(&datagram.bytes, &sha1(1)));
     let mut lives: Vec<Generation> =
         messages.filter(|m| m.from.as_str() == node).filter_map(|m| m.generation).collect();
@@ -40,11 +40,11 @@ fn lives_of(node: &str, heard: &[Datagram]) -> Vec<Generation> {
 }
 
 fn is_goodbye(bytes: &[u8]) -> bool {
-    read(bytes, &sha1(1)).is_some_and(|message| message.body == Body::ShutDone)
+    read(bytes, &sha1(1)).is_some_and(|message| message.body == MessageBody::ShutDone)
 }
 
 /// Replays the frames in a loop, one every `pause`, while `work` runs.
-pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
+pub fn while_replaying<T>(stranger: &RogueHost, frames: &[Vec<u8>], pause: Duration, work: impl FnOnce() -> T) -> T {
     struct End<'a>(&'a AtomicBool);
     impl Drop for End<'_> {
         fn drop(&mut self) {
@@ -59,7 +59,7 @@ pub fn while_said_again<T>(stranger: &Stranger, frames: &[Vec<u8>], pause: Durat
                 if ended.load(Ordering::SeqCst) {
                     return;
                 }
-                stranger.shout(bytes).unwrap();
+                stranger.broadcast(bytes).unwrap();
                 std::thread::sleep(pause);
             }
         });
@@ -85,13 +85,13 @@ fn a_recording_moves_no_running_node() {
     pair.both_active();
     pair.wait("the group at home", |pair| Ok(pair.holders.now()? == ["alpha"]));
     pair.settled("alpha");
-    let recording: Vec<Vec<u8>> = stranger.heard(from).into_iter().map(|datagram| datagram.bytes).collect();
+    let recording: Vec<Vec<u8>> = stranger.received(from).into_iter().map(|datagram| datagram.bytes).collect();
     let goodbyes: Vec<Vec<u8>> = recording.iter().filter(|bytes| is_goodbye(bytes)).cloned().collect();
     assert!(goodbyes.len() >= 2, "both nodes said goodbye once");
 
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     for bytes in recording.iter().chain(&goodbyes).chain(&recording) {
-        stranger.shout(bytes).unwrap();
+        stranger.broadcast(bytes).unwrap();
         std::thread::sleep(Duration::from_millis(2));
     }
     pair.wait("15 beats after it", |_| Ok(beats_since(&stranger, "alpha", &sha1(1), calm.from) >= 15));
@@ -101,13 +101,13 @@ fn a_recording_moves_no_running_node() {
 }
 
 /// Replays frames that a node sent during a partition, after that node has died.
-fn never_delivered(mut pair: Pair, stranger: &Stranger) {
-    let ear = pair.alpha.node.ear().unwrap();
+fn never_delivered(mut pair: TestPair, stranger: &RogueHost) {
+    let ear = pair.alpha.node.capture().unwrap();
     pair.cable.cut();
     pair.alpha.node.silence(true).unwrap();
     let silent = Instant::now();
-    let said = |ear: &systole_lab::Ear| {
-        ear.heard(silent).into_iter().map(|d| d.bytes).filter(|b| read(b, &sha1(1)).is_some()).collect::<Vec<_>>()
+    let said = |ear: &systole_lab::PacketCapture| {
+        ear.received(silent).into_iter().map(|d| d.bytes).filter(|b| read(b, &sha1(1)).is_some()).collect::<Vec<_>>()
     };
     pair.wait("beats into the void", |_| Ok(said(&ear).len() >= 30));
     let undelivered = said(&ear);
@@ -116,17 +116,17 @@ fn never_delivered(mut pair: Pair, stranger: &Stranger) {
     pair.cable.restore();
     pair.page("beta", silent);
     pair.settled("beta");
-    let (from, known) = (Instant::now(), pair.beta.said().len());
+    let (from, known) = (Instant::now(), pair.beta.daemon_log().len());
     for pause in [200, 0] {
         for bytes in &undelivered {
-            stranger.shout(bytes).unwrap();
+            stranger.broadcast(bytes).unwrap();
             std::thread::sleep(Duration::from_millis(pause));
         }
     }
     pair.wait("15 beats after it", |_| Ok(beats_since(stranger, "beta", &sha1(1), from) >= 15));
     pair.settled("beta");
     pair.undisturbed("beta", from);
-    let said = pair.beta.said().split_off(known);
+    let said = pair.beta.daemon_log().split_off(known);
     assert!(!said.contains("Releasing resource group"), "given to a node that is not there\n{said}");
 }
 
@@ -143,10 +143,11 @@ fn a_recording_convinces_no_booting_node() {
     pair.alpha.start();
     pair.settled("alpha");
     pair.both_active();
-    let heard = stranger.heard(from);
-    let lives = lives_of("alpha", &heard);
+    let heard = stranger.received(from);
+    let lives = generations_of("alpha", &heard);
     assert_eq!(lives.len(), 2, "{lives:?}");
-    let (first, second) = (life_of("alpha", lives[0], &heard), life_of("alpha", lives[1], &heard));
+    let (first, second) =
+        (frames_of_generation("alpha", lives[0], &heard), frames_of_generation("alpha", lives[1], &heard));
     assert!(is_goodbye(first.last().unwrap()), "the first life ended with a goodbye");
     let farewell = first.get(first.len() - 8..).unwrap();
 
@@ -159,14 +160,14 @@ fn a_recording_convinces_no_booting_node() {
             pair.beta.power_cut();
         }
         pair.beta.node.power_on().unwrap();
-        let known = pair.beta.said().len();
+        let known = pair.beta.daemon_log().len();
         // Make the active node unreachable for less than deadtime.
         pair.alpha.node.silence(true).unwrap();
         pair.cable.cut();
-        while_said_again(&stranger, farewell, Duration::from_millis(10), || {
+        while_replaying(&stranger, farewell, Duration::from_millis(10), || {
             pair.beta.start();
             pair.wait("the goodbye heard, believed or not", |pair| {
-                let said = pair.beta.said().split_off(known);
+                let said = pair.beta.daemon_log().split_off(known);
                 Ok(said.contains("Link alpha:eth0 up") || said.contains("Refused a frame of an older life"))
             });
             let from = Instant::now();
@@ -183,20 +184,20 @@ fn a_recording_convinces_no_booting_node() {
 
     // Replayed heartbeats of a dead node must not convince a booting node that it is alive.
     pair.wait("what was heard to be on disk", |pair| {
-        let newest = stranger.heard(begun).into_iter().rev().find_map(|d| read(&d.bytes, &sha1(1)));
+        let newest = stranger.received(begun).into_iter().rev().find_map(|d| read(&d.bytes, &sha1(1)));
         Ok(newest.is_some() && pair.beta.node.disk("/var/lib/heartbeat/peers").exists())
     });
     pair.alpha.power_cut();
     pair.beta.power_cut();
     pair.beta.node.power_on().unwrap();
-    let known = pair.beta.said().len();
+    let known = pair.beta.daemon_log().len();
     let from = Instant::now();
     let both: Vec<Vec<u8>> = [&first[..], &second[..]].concat();
-    while_said_again(&stranger, &both, Duration::from_millis(50), || {
+    while_replaying(&stranger, &both, Duration::from_millis(50), || {
         pair.beta.start();
         pair.page("beta", from);
         pair.settled("beta");
     });
-    let said = pair.beta.said().split_off(known);
+    let said = pair.beta.daemon_log().split_off(known);
     assert!(!said.contains("Status update for node alpha: status active"), "{said}");
 }

@@ -4,13 +4,13 @@ mod accidents;
 mod driver;
 mod recipes;
 
-use super::{NAMES, Throwaway, comes};
+use super::{NAMES, Throwaway, eventually};
 use std::path::Path;
 use std::time::Duration;
 
 /// One machine with its cluster `VERSION/main`.
 #[derive(Clone, Copy)]
-struct Node<'a> {
+struct PostgresNode<'a> {
     machines: &'a [Throwaway; 2],
     number: usize,
     version: u32,
@@ -29,13 +29,13 @@ const PRELUDE: &str = r#"exec 2>&1; cd /srv; export LC_ALL=C
             /usr/lib/systole/resource.d/postgresql-replica "$@"
     }"#;
 
-impl Node<'_> {
-    fn both(machines: &[Throwaway; 2], version: u32) -> [Node<'_>; 2] {
-        [0, 1].map(|number| Node { machines, number, version })
+impl PostgresNode<'_> {
+    fn both(machines: &[Throwaway; 2], version: u32) -> [PostgresNode<'_>; 2] {
+        [0, 1].map(|number| PostgresNode { machines, number, version })
     }
 
     fn peer(self) -> Self {
-        Node { number: 1 - self.number, ..self }
+        PostgresNode { number: 1 - self.number, ..self }
     }
 
     /// Runs a script as root. Returns its exit status and its output.
@@ -82,7 +82,7 @@ impl Node<'_> {
     #[track_caller]
     fn until(self, script: &str, text: &str) -> String {
         let mut last = (0, String::new());
-        let came = comes(|| {
+        let came = eventually(|| {
             last = self.attempt(script);
             let came = last.0 == 0 && last.1.contains(text);
             if !came {
@@ -127,7 +127,7 @@ impl Node<'_> {
     }
 }
 
-fn create_clusters(nodes: [Node<'_>; 2]) {
+fn create_clusters(nodes: [PostgresNode<'_>; 2]) {
     std::thread::scope(|scope| {
         for node in nodes {
             scope.spawn(move || node.create_cluster());

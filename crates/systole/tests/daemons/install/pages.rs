@@ -1,6 +1,6 @@
 //! Runs the French tutorial and the migration from Heartbeat, without the serial link, which these machines lack.
 
-use super::{NAMES, Room, blocks, comes, log, typed};
+use super::{ManualLab, NAMES, blocks, eventually, log, typed};
 use std::path::Path;
 
 /// Commands that are not meant for a node, or that never exit.
@@ -14,7 +14,7 @@ fn page(name: &str) -> Vec<(String, String)> {
     blocks(&text).into_iter().map(|block| (block.kind, block.text)).collect()
 }
 
-impl Room {
+impl ManualLab {
     /// Writes a file or runs commands. Warnings from `check`, and an unhealthy `status` before the peer is up, are
     /// tolerated.
     fn enter(&self, machine: usize, (kind, text): &(String, String)) {
@@ -37,14 +37,14 @@ impl Room {
     }
 
     fn serves(&self, name: &str) {
-        assert!(comes(|| self.served(1) == format!("{name}\n").as_bytes()), "{name}\n{}", log(&self.machines));
+        assert!(eventually(|| self.served(1) == format!("{name}\n").as_bytes()), "{name}\n{}", log(&self.machines));
     }
 }
 
 #[test]
 #[ignore = "make test-manual"]
 fn the_french_tutorial() {
-    let room = Room::new();
+    let room = ManualLab::new();
     for block in page("tutoriel.fr.md").iter().filter(|(_, text)| !text.starts_with("stty")) {
         (0..2).for_each(|machine| room.enter(machine, block));
     }
@@ -57,8 +57,8 @@ fn the_french_tutorial() {
 #[test]
 #[ignore = "make test-manual"]
 fn from_heartbeat_and_back() {
-    systole_lab::Original::require();
-    let (room, page) = (Room::new(), page("migrating.md"));
+    systole_lab::LegacyHeartbeat::require();
+    let (room, page) = (ManualLab::new(), page("migrating.md"));
     let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
         panic!("{page:?}")
     };
@@ -96,5 +96,5 @@ fn from_heartbeat_and_back() {
     room.enter(1, back);
     room.type_until(1, "cl_status nodestatus alpha", Some("active"));
     room.enter(0, back);
-    assert!(comes(|| !room.served(1).is_empty()), "{}", log(&room.machines));
+    assert!(eventually(|| !room.served(1).is_empty()), "{}", log(&room.machines));
 }

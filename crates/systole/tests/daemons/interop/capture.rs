@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 use systole_sys::wait::{self, PollFd, PollFlags};
-use systole_wire::{Field, Keys, Value, decode_datagram};
+use systole_wire::{FieldValue, FrameField, KeyRing, decode_datagram};
 
 /// ETH_P_IP. With this protocol a packet socket sees only incoming packets, so each is captured once.
 const IPV4: u16 = 0x0800;
@@ -22,21 +22,21 @@ const QUEUE: usize = 8 * 1024 * 1024;
 
 /// One captured datagram.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct CapturedDatagram {
     pub at: SystemTime,
     pub bytes: Vec<u8>,
 }
 
 /// Captures until dropped.
-pub struct Capture {
-    seen: Arc<Mutex<Vec<Seen>>>,
+pub struct FrameCapture {
+    seen: Arc<Mutex<Vec<CapturedDatagram>>>,
     ending: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Capture {
+impl FrameCapture {
     /// Starts capturing UDP traffic to `ports` in the network namespace of the switch process `pid`.
-    pub fn start(pid: u32, ports: &'static [u16]) -> Capture {
+    pub fn start(pid: u32, ports: &'static [u16]) -> FrameCapture {
         // A bridge sees the traffic that it forwards only in promiscuous mode.
         let lines = ["nsenter", "--net", "--target", &pid.to_string(), "ip", "link", "set", "br0", "promisc", "on"]
             .map(str::to_owned);
@@ -50,15 +50,15 @@ impl Capture {
         });
         let socket = socket.join().unwrap();
         let thread = std::thread::spawn(move || watch(&socket, ports, &notes, &end));
-        Capture { seen, ending, thread: Some(thread) }
+        FrameCapture { seen, ending, thread: Some(thread) }
     }
 
-    pub fn frames(&self) -> Vec<Seen> {
+    pub fn frames(&self) -> Vec<CapturedDatagram> {
         self.seen.lock().unwrap().clone()
     }
 
     /// Formats the frames since `from`, one per line.
-    pub fn transcript(&self, keys: &Keys, from: SystemTime) -> String {
+    pub fn transcript(&self, keys: &KeyRing, from: SystemTime) -> String {
         let mut text = String::new();
         for seen in self.frames().iter().filter(|seen| seen.at >= from) {
             match decode_datagram(&seen.bytes, keys) {
@@ -73,10 +73,10 @@ impl Capture {
     }
 
     /// Returns the time since the last frame that was neither a heartbeat nor an acknowledgement.
-    pub fn silent_since(&self, keys: &Keys) -> Duration {
-        let told = |seen: &&Seen| {
+    pub fn silent_since(&self, keys: &KeyRing) -> Duration {
+        let told = |seen: &&CapturedDatagram| {
             let frame = decode_datagram(&seen.bytes, keys).ok()?;
-            let Some(Value::Text(kind)) = frame.get().get("t") else { return None };
+            let Some(FieldValue::Text(kind)) = frame.get().get("t") else { return None };
             (!matches!(kind, b"status" | b"NS_ackmsg" | b"NS_st")).then_some(seen.at)
         };
         let seen = self.seen.lock().unwrap();
@@ -86,13 +86,13 @@ impl Capture {
 
     /// Returns true until each side's latest switchover message is `done`. Slow scripts can cause long pauses in
     /// between. Each side is checked separately, because messages may arrive over the serial link first.
-    pub fn hands_over(&self, keys: &Keys) -> bool {
+    pub fn hands_over(&self, keys: &KeyRing) -> bool {
         let seen = self.seen.lock().unwrap();
         let mut heard = BTreeSet::new();
         for seen in seen.iter().rev() {
             let Ok(frame) = decode_datagram(&seen.bytes, keys) else { continue };
             let text = |name| match frame.get().get(name) {
-                Some(Value::Text(text)) => text,
+                Some(FieldValue::Text(text)) => text,
                 _ => b"",
             };
             if text("t") == b"ask_resources" && heard.insert(text("src").to_vec()) && text("info") != b"done" {
@@ -114,7 +114,7 @@ impl Capture {
     }
 }
 
-impl Drop for Capture {
+impl Drop for FrameCapture {
     fn drop(&mut self) {
         self.ending.store(true, Ordering::SeqCst);
         if let Some(thread) = self.thread.take() {
@@ -123,12 +123,12 @@ impl Drop for Capture {
     }
 }
 
-fn line<'a>(fields: impl Iterator<Item = Field<'a>>) -> String {
+fn line<'a>(fields: impl Iterator<Item = FrameField<'a>>) -> String {
     let mut text = String::new();
-    for Field { name, value } in
+    for FrameField { name, value } in
         fields.filter(|field| !matches!(field.name, "srcuuid" | "destuuid" | "ld" | "ttl" | "auth"))
     {
-        if let Value::Text(value) = value {
+        if let FieldValue::Text(value) = value {
             write!(text, "{name}={} ", String::from_utf8_lossy(value)).unwrap();
         }
     }
@@ -150,14 +150,14 @@ fn packets() -> OwnedFd {
     socket
 }
 
-fn watch(socket: &OwnedFd, ports: &[u16], seen: &Mutex<Vec<Seen>>, ending: &AtomicBool) {
+fn watch(socket: &OwnedFd, ports: &[u16], seen: &Mutex<Vec<CapturedDatagram>>, ending: &AtomicBool) {
     let mut buffer = vec![0_u8; 65536];
     while !ending.load(Ordering::SeqCst) {
         let mut fds = [PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)];
         let _ = wait::poll(&mut fds, Some(Duration::from_millis(100)));
         while let Ok((_, length)) = recv(socket, &mut buffer[..], RecvFlags::DONTWAIT) {
             if let Some(bytes) = payload(buffer.get(..length).unwrap_or_default(), ports) {
-                seen.lock().unwrap().push(Seen { at: SystemTime::now(), bytes: bytes.to_vec() });
+                seen.lock().unwrap().push(CapturedDatagram { at: SystemTime::now(), bytes: bytes.to_vec() });
             }
         }
     }

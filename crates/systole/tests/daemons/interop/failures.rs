@@ -1,10 +1,10 @@
 //! Failures in a mixed pair: power, processes, partitions, and lost connectivity with ipfail.
 
-use super::files::Files;
-use super::member::Kind;
-use super::pair::{Kinds, Pair, pair};
+use super::files::InteropConfig;
+use super::member::DaemonKind;
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::Instant;
-use systole_lab::Node;
+use systole_lab::LabNode;
 
 /// Heartbeat's expected warnings when a peer dies or returns.
 pub const CUT: &[&str] = &[
@@ -25,10 +25,10 @@ const SPLIT: &[&str] = &[
 ];
 
 fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
-    let mut pair = pair(kinds, &Files { auto_failback, ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback, ..InteropConfig::default() });
     pair.up();
     pair.calm();
-    if kinds.1 == Kind::Ours {
+    if kinds.1 == DaemonKind::Systole {
         // The signal of the null-modem counts only if the last heartbeat on the network was not overdue.
         pair.wait("a fresh heartbeat", |pair| {
             pair.beta.status().node("alpha").link("eth0").last_beat_ms.is_some_and(|age| age < 100)
@@ -37,7 +37,7 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     let from = Instant::now();
     pair.alpha.power_cut();
     pair.page("beta", from);
-    if kinds.1 == Kind::Ours {
+    if kinds.1 == DaemonKind::Systole {
         // The failover did not wait for deadtime, whichever daemon ran there.
         pair.wait("the null-modem as the ground of the failover", |pair| {
             pair.beta.log().contains("alpha has lost power: the signal on /dev/ttyS0 dropped")
@@ -46,7 +46,7 @@ fn power(kinds: Kinds, auto_failback: &'static str, end: &str) {
     pair.settled("beta");
     pair.alpha.node.power_on().unwrap();
     pair.alpha.start();
-    pair.friends();
+    pair.wait_until_joined();
     let back = Instant::now();
     if end == "alpha" {
         pair.page("alpha", back);
@@ -72,7 +72,7 @@ pub fn power_cut_without_failback(kinds: Kinds) {
 
 /// The standby loses power.
 pub fn power_cut_of_the_idle_one(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files::default());
+    let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
     pair.calm();
     let from = Instant::now();
@@ -80,7 +80,7 @@ pub fn power_cut_of_the_idle_one(kinds: Kinds) {
     pair.wait("beta to be dead for alpha", |pair| pair.alpha.sees("beta") == "dead");
     pair.beta.node.power_on().unwrap();
     pair.beta.start();
-    pair.friends();
+    pair.wait_until_joined();
     pair.calm();
     pair.settled("alpha");
     pair.undisturbed("alpha", from);
@@ -91,11 +91,11 @@ pub fn power_cut_of_the_idle_one(kinds: Kinds) {
 /// peer takes over anyway, while a Systole peer sees that it still answers and waits. The address of a killed Systole
 /// expires. After a restart, only the home node runs the group.
 pub fn killed(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files::default());
+    let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
     pair.calm();
     pair.alpha.kill();
-    if kinds == (Kind::Original, Kind::Ours) {
+    if kinds == (DaemonKind::Heartbeat, DaemonKind::Systole) {
         pair.wait("beta to see alpha dead", |pair| pair.beta.sees("alpha") == "dead");
         pair.wait("beta to find the address in use", |pair| pair.beta.why().contains("answers for"));
         assert_eq!(pair.holders.now().unwrap(), ["alpha"], "its address is alive, and so is the service");
@@ -106,7 +106,7 @@ pub fn killed(kinds: Kinds) {
         pair.calm();
     }
     pair.alpha.start();
-    pair.friends();
+    pair.wait_until_joined();
     pair.calm();
     pair.settled("alpha");
     pair.wait("no Apache on beta", |pair| pair.beta.apache().is_empty());
@@ -116,7 +116,7 @@ pub fn killed(kinds: Kinds) {
 
 /// A partition causes a split brain and then heals. Heartbeat restarts itself, while Systole stays active.
 pub fn partition(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
     pair.up();
     pair.calm();
     pair.cable.cut();
@@ -127,19 +127,19 @@ pub fn partition(kinds: Kinds) {
     pair.cable.restore();
     pair.alpha.node.silence(false).unwrap();
     pair.wait("one of them to let go", |pair| pair.holders.now().unwrap().len() < 2);
-    pair.friends();
+    pair.wait_until_joined();
     pair.wait("one holder", |pair| pair.holders.now().unwrap().len() == 1);
     pair.calm();
     let winner = match kinds {
         // Both restart; the home node starts cold.
-        (Kind::Original, Kind::Original) => "alpha".to_owned(),
-        (Kind::Ours, Kind::Original) => "alpha".to_owned(),
-        (Kind::Original, Kind::Ours) => "beta".to_owned(),
-        (Kind::Ours, Kind::Ours) => pair.holders.now().unwrap().remove(0),
+        (DaemonKind::Heartbeat, DaemonKind::Heartbeat) => "alpha".to_owned(),
+        (DaemonKind::Systole, DaemonKind::Heartbeat) => "alpha".to_owned(),
+        (DaemonKind::Heartbeat, DaemonKind::Systole) => "beta".to_owned(),
+        (DaemonKind::Systole, DaemonKind::Systole) => pair.holders.now().unwrap().remove(0),
     };
     pair.settled(&winner);
     let (now, before) = (pair.member(&winner).apache(), &served[usize::from(winner == "beta")]);
-    if pair.member(&winner).kind == Kind::Ours {
+    if pair.member(&winner).kind == DaemonKind::Systole {
         assert_eq!(now.first(), before.first(), "the winner's Apache is the one from before\n{}", pair.logs());
     }
     let loser = if winner == "alpha" { &pair.beta } else { &pair.alpha };
@@ -151,7 +151,7 @@ pub fn partition(kinds: Kinds) {
 /// back, so beta must release it by itself.
 pub fn unnoticed(kinds: Kinds) {
     let more = "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\n#@ probe off\n";
-    let mut pair = pair(kinds, &Files { auto_failback: "legacy", more, ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback: "legacy", more, ..InteropConfig::default() });
     pair.up();
     pair.calm();
     pair.cable.cut();
@@ -167,13 +167,13 @@ pub fn unnoticed(kinds: Kinds) {
 /// The active node's network cable is pulled while the serial link works. With ipfail, Heartbeat gives up because it
 /// reaches fewer ping nodes; Systole does so because of the lost carrier.
 pub fn ipfail(kinds: Kinds) {
-    lost_way(kinds, Node::unplug, Node::plug);
+    lost_way(kinds, LabNode::unplug, LabNode::plug);
 }
 
 /// Like [`ipfail`], but the carrier stays up, so only pings reveal the fault. Two Systole nodes report it without
 /// moving the group.
 pub fn ipfail_with_carrier(kinds: Kinds) {
-    if kinds != (Kind::Ours, Kind::Ours) {
+    if kinds != (DaemonKind::Systole, DaemonKind::Systole) {
         return lost_way(kinds, |owner| owner.silence(true), |owner| owner.silence(false));
     }
     let pair = watched(kinds);
@@ -192,18 +192,18 @@ pub fn ipfail_with_carrier(kinds: Kinds) {
 }
 
 /// An action on a machine, which returns when it happened.
-type Step = fn(&mut Node) -> anyhow::Result<Instant>;
+type MachineAction = fn(&mut LabNode) -> anyhow::Result<Instant>;
 
 /// The host outside the cluster that is pinged.
 const PING: &str = "192.168.1.100";
 
 /// A pair in service that sees its ping node.
-fn watched(kinds: Kinds) -> Pair {
-    let files = Files {
+fn watched(kinds: Kinds) -> InteropPair {
+    let files = InteropConfig {
         more: "keepalive 500ms\nwarntime 2\ndeadtime 4\ninitdead 10\ndeadping 4\nping 192.168.1.100\n\
                respawn hacluster /usr/libexec/heartbeat/ipfail\napiauth ipfail uid=hacluster\n",
         auto_failback: "off",
-        ..Files::default()
+        ..InteropConfig::default()
     };
     let mut pair = pair(kinds, &files);
     pair.up();
@@ -212,7 +212,7 @@ fn watched(kinds: Kinds) -> Pair {
     pair
 }
 
-fn lost_way(kinds: Kinds, lose: Step, find: Step) {
+fn lost_way(kinds: Kinds, lose: MachineAction, find: MachineAction) {
     let mut pair = watched(kinds);
     let from = Instant::now();
     lose(&mut pair.alpha.node).unwrap();

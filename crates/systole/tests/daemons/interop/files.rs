@@ -1,8 +1,8 @@
 //! The configuration of a mixed pair, which is the same on both nodes.
 
 use crate::pair::write;
-use systole_lab::Node;
-use systole_wire::{Keys, Method};
+use systole_lab::LabNode;
+use systole_wire::{DigestMethod, KeyRing};
 
 pub const ONE_GROUP: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\n";
 pub const TWO_GROUPS: &str = "alpha IPaddr2::192.168.1.236/24/eth0:0 apache2\nbeta IPaddr2::192.168.1.237/24/eth0:1\n";
@@ -14,7 +14,7 @@ const SECRET: &str = "a-secret-of-the-test";
 
 /// The settings that differ between scenarios.
 #[derive(Debug, Clone)]
-pub struct Files {
+pub struct InteropConfig {
     pub media: &'static str,
     pub method: &'static str,
     pub auto_failback: &'static str,
@@ -23,9 +23,9 @@ pub struct Files {
     pub more: &'static str,
 }
 
-impl Default for Files {
-    fn default() -> Files {
-        Files {
+impl Default for InteropConfig {
+    fn default() -> InteropConfig {
+        InteropConfig {
             media: BCAST_SERIAL,
             method: "sha1",
             auto_failback: "on",
@@ -35,10 +35,10 @@ impl Default for Files {
     }
 }
 
-impl Files {
+impl InteropConfig {
     /// Writes the configuration to the node's /etc/ha.d.
-    pub fn write(&self, node: &Node) {
-        let Files { media, auto_failback, more, .. } = self;
+    pub fn write(&self, node: &LabNode) {
+        let InteropConfig { media, auto_failback, more, .. } = self;
         let ha_cf = format!(
             "logfile /var/log/ha-log\ndebugfile /var/log/ha-debug\n{more}udpport 694\n{media}\
          auto_failback {auto_failback}\nnode alpha beta\n"
@@ -50,12 +50,12 @@ impl Files {
     }
 
     /// Returns the keys that sign the frames.
-    pub fn keys(&self) -> Keys {
+    pub fn keys(&self) -> KeyRing {
         let (method, secret) = match self.method {
-            "crc" => (Method::Crc, Vec::new()),
-            "md5" => (Method::Md5, SECRET.into()),
-            _ => (Method::Sha1, SECRET.into()),
+            "crc" => (DigestMethod::Crc, Vec::new()),
+            "md5" => (DigestMethod::Md5, SECRET.into()),
+            _ => (DigestMethod::Sha1, SECRET.into()),
         };
-        Keys::new(1, [(1, method, secret)]).unwrap()
+        KeyRing::new(1, [(1, method, secret)]).unwrap()
     }
 }

@@ -1,17 +1,17 @@
 //! Forming a mixed pair: both nodes become active, all links come up, and the tools work.
 
-use super::files::Files;
-use super::member::{Kind, Member};
-use super::pair::{Kinds, Pair, pair};
+use super::files::InteropConfig;
+use super::member::{DaemonKind, InteropNode};
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::{Duration, Instant};
 
 /// The nodes see each other on every link, and alpha runs the group.
 pub fn meet(kinds: Kinds) {
-    join(kinds, &Files::default(), &["eth0", "/dev/ttyS0"]);
+    join(kinds, &InteropConfig::default(), &["eth0", "/dev/ttyS0"]);
 }
 
 /// Like [`meet`], with the given links. Ends with one switchover.
-pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
+pub fn join(kinds: Kinds, files: &InteropConfig, links: &[&str]) {
     let mut pair = pair(kinds, files);
     let began = Instant::now();
     pair.up();
@@ -39,11 +39,11 @@ pub fn join(kinds: Kinds, files: &Files, links: &[&str]) {
 
 /// Heartbeat ignores the request of `systole diff`, without a warning or a move.
 pub fn compared(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files::default());
+    let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
     pair.settled("alpha");
     let from = Instant::now();
-    for member in [&pair.alpha, &pair.beta].into_iter().filter(|member| member.kind == Kind::Ours) {
+    for member in [&pair.alpha, &pair.beta].into_iter().filter(|member| member.kind == DaemonKind::Systole) {
         let done = member.node.run(&["systole", "diff"]).unwrap();
         let unknown = kinds.0 != kinds.1;
         assert_eq!(done.code(), Some(if unknown { 2 } else { 0 }), "{} {}", done.out, done.err);
@@ -55,8 +55,8 @@ pub fn compared(kinds: Kinds) {
 }
 
 /// Checks the answers of Heartbeat's `cl_status`.
-fn answers(member: &Member, other: &str, links: &[&str]) {
-    if member.kind == Kind::Ours {
+fn answers(member: &InteropNode, other: &str, links: &[&str]) {
+    if member.kind == DaemonKind::Systole {
         return;
     }
     let ask = |words: &[&str]| member.original().cl_status(words).unwrap();
@@ -70,11 +70,12 @@ fn answers(member: &Member, other: &str, links: &[&str]) {
 
 /// Heartbeat's tools still respond after hundreds of heartbeats. They freeze if the peer sends no acknowledgements.
 pub fn stay(kinds: Kinds) {
-    let fast = Files { more: "keepalive 100ms\nwarntime 2\ndeadtime 4\ninitdead 10\n", ..Files::default() };
+    let fast =
+        InteropConfig { more: "keepalive 100ms\nwarntime 2\ndeadtime 4\ninitdead 10\n", ..InteropConfig::default() };
     let mut pair = pair(kinds, &fast);
     pair.up();
     let from = Instant::now();
-    let frames = |pair: &Pair| pair.capture.frames().len();
+    let frames = |pair: &InteropPair| pair.capture.frames().len();
     let start = frames(&pair);
     // Wait for more than 500 frames from each node, which is the size of Heartbeat's queue.
     pair.wait("1,200 frames", |pair| frames(pair) > start + 1200);
@@ -89,7 +90,7 @@ pub fn stay(kinds: Kinds) {
 /// Either node starts the group alone after initdead, and keeps it when the peer joins.
 pub fn alone(kinds: Kinds) {
     for (first, second) in [("alpha", "beta"), ("beta", "alpha")] {
-        let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
+        let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
         let from = Instant::now();
         pair.member_mut(first).start();
         pair.page(first, from);
@@ -99,7 +100,7 @@ pub fn alone(kinds: Kinds) {
         pair.calm();
         let joined = Instant::now();
         pair.member_mut(second).start();
-        pair.friends();
+        pair.wait_until_joined();
         pair.calm();
         pair.settled(first);
         pair.undisturbed(first, joined);

@@ -1,6 +1,6 @@
 //! Forms a pair and switches over once, for each combination of link type and signature method.
 
-use super::files::{BCAST_SERIAL, Files};
+use super::files::{BCAST_SERIAL, InteropConfig};
 use super::joining::join;
 use super::pair::Kinds;
 
@@ -10,7 +10,7 @@ const SERIAL: &str = "serial /dev/ttyS0\n";
 const TTY: &str = "/dev/ttyS0";
 
 fn over(kinds: Kinds, media: &'static str, method: &'static str, links: &[&str]) {
-    join(kinds, &Files { media, method, ..Files::default() }, links);
+    join(kinds, &InteropConfig { media, method, ..InteropConfig::default() }, links);
 }
 
 macro_rules! media {

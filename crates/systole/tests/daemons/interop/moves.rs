@@ -1,29 +1,29 @@
 //! Switchovers in a mixed pair: standby and takeover with every selector, clean stops, and two groups.
 
-use super::files::{Files, TWO_GROUPS};
-use super::member::{Kind, Member};
-use super::pair::{Kinds, Pair, pair};
+use super::files::{InteropConfig, TWO_GROUPS};
+use super::member::{DaemonKind, InteropNode};
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::Instant;
 
 /// The node that runs a command, the command, its selector, and the node that is active afterwards.
-type Step = (&'static str, fn(&Member, &str), &'static str, &'static str);
+type SwitchoverStep = (&'static str, fn(&InteropNode, &str), &'static str, &'static str);
 
 /// Uses each selector from both sides. Selectors are relative to the node that runs the command.
 pub fn words(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
     let from = Instant::now();
     pair.up();
-    let steps: [Step; 10] = [
-        ("alpha", Member::standby, "all", "beta"),
-        ("alpha", Member::takeover, "all", "alpha"),
-        ("beta", Member::takeover, "all", "beta"),
-        ("beta", Member::standby, "all", "alpha"),
-        ("alpha", Member::standby, "local", "beta"),
-        ("beta", Member::standby, "foreign", "alpha"),
-        ("beta", Member::takeover, "foreign", "beta"),
-        ("alpha", Member::takeover, "local", "alpha"),
-        ("beta", Member::takeover, "failback", "beta"),
-        ("beta", Member::standby, "failback", "alpha"),
+    let steps: [SwitchoverStep; 10] = [
+        ("alpha", InteropNode::standby, "all", "beta"),
+        ("alpha", InteropNode::takeover, "all", "alpha"),
+        ("beta", InteropNode::takeover, "all", "beta"),
+        ("beta", InteropNode::standby, "all", "alpha"),
+        ("alpha", InteropNode::standby, "local", "beta"),
+        ("beta", InteropNode::standby, "foreign", "alpha"),
+        ("beta", InteropNode::takeover, "foreign", "beta"),
+        ("alpha", InteropNode::takeover, "local", "alpha"),
+        ("beta", InteropNode::takeover, "failback", "beta"),
+        ("beta", InteropNode::standby, "failback", "alpha"),
     ];
     for (at, verb, word, owner) in steps {
         pair.calm();
@@ -37,12 +37,12 @@ pub fn words(kinds: Kinds) {
 
 /// The active node shuts down and returns, and the group fails back.
 pub fn leave_and_return(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files::default());
+    let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
     let from = Instant::now();
     handed_over(&mut pair);
     pair.alpha.start();
-    pair.friends();
+    pair.wait_until_joined();
     pair.page("alpha", Instant::now());
     pair.settled("alpha");
     assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
@@ -53,12 +53,12 @@ pub fn leave_and_return(kinds: Kinds) {
 
 /// The active node shuts down and returns, and the group does not fail back.
 pub fn leave_and_stay_away(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { auto_failback: "off", ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback: "off", ..InteropConfig::default() });
     pair.up();
     let from = Instant::now();
     handed_over(&mut pair);
     pair.alpha.start();
-    pair.friends();
+    pair.wait_until_joined();
     let back = Instant::now();
     pair.calm();
     pair.settled("beta");
@@ -71,13 +71,13 @@ pub fn leave_and_stay_away(kinds: Kinds) {
 /// The standby shuts down and returns without disturbing the active node.
 pub fn the_idle_one_leaves(kinds: Kinds) {
     for auto_failback in ["on", "off"] {
-        let mut pair = pair(kinds, &Files { auto_failback, ..Files::default() });
+        let mut pair = pair(kinds, &InteropConfig { auto_failback, ..InteropConfig::default() });
         pair.up();
         let from = Instant::now();
         pair.beta.stop();
         pair.wait("beta to be gone for alpha", |pair| pair.alpha.sees("beta") == "dead");
         pair.beta.start();
-        pair.friends();
+        pair.wait_until_joined();
         pair.calm();
         pair.settled("alpha");
         pair.undisturbed("alpha", from);
@@ -89,7 +89,7 @@ pub fn the_idle_one_leaves(kinds: Kinds) {
 /// Heartbeat's expected warnings after its peer shuts down cleanly.
 pub const LEFT: &[&str] = &["node alpha: is dead", "node beta: is dead"];
 
-fn handed_over(pair: &mut Pair) {
+fn handed_over(pair: &mut InteropPair) {
     pair.calm();
     switchover_by_stop(pair);
     pair.settled("beta");
@@ -97,7 +97,7 @@ fn handed_over(pair: &mut Pair) {
 }
 
 /// Stops the daemon of alpha. Beta must serve because of the shutdown notice, and not after a deadtime.
-pub fn switchover_by_stop(pair: &mut Pair) {
+pub fn switchover_by_stop(pair: &mut InteropPair) {
     let (from, known) = (Instant::now(), pair.beta.original().log().len());
     pair.alpha.stop();
     pair.page("beta", from);
@@ -109,9 +109,9 @@ pub fn switchover_by_stop(pair: &mut Pair) {
 
 /// Moves two groups with different home nodes, and stops one node.
 pub fn two_groups(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { haresources: TWO_GROUPS, ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { haresources: TWO_GROUPS, ..InteropConfig::default() });
     let from = Instant::now();
-    let homes = |pair: &Pair| {
+    let homes = |pair: &InteropPair| {
         pair.settled("alpha");
         pair.second_at("beta");
         pair.calm();
@@ -133,7 +133,7 @@ pub fn two_groups(kinds: Kinds) {
     pair.second_at("alpha");
     pair.settled("alpha");
     pair.beta.start();
-    pair.friends();
+    pair.wait_until_joined();
     homes(&pair);
     pair.never_two(from);
     pair.done(LEFT);
@@ -141,7 +141,7 @@ pub fn two_groups(kinds: Kinds) {
 
 /// Cuts the power of each node in a pair with two groups.
 pub fn two_groups_without_power(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { haresources: TWO_GROUPS, ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { haresources: TWO_GROUPS, ..InteropConfig::default() });
     let from = Instant::now();
     pair.up();
     for (lost, other) in [("alpha", "beta"), ("beta", "alpha")] {
@@ -153,7 +153,7 @@ pub fn two_groups_without_power(kinds: Kinds) {
         let member = pair.member_mut(lost);
         member.node.power_on().unwrap();
         member.start();
-        pair.friends();
+        pair.wait_until_joined();
         pair.settled("alpha");
         pair.second_at("beta");
     }
@@ -163,16 +163,16 @@ pub fn two_groups_without_power(kinds: Kinds) {
 
 /// With `auto_failback legacy`, a returning node requests its own group by name.
 pub fn legacy(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files { auto_failback: "legacy", ..Files::default() });
+    let mut pair = pair(kinds, &InteropConfig { auto_failback: "legacy", ..InteropConfig::default() });
     pair.up();
     let from = Instant::now();
     handed_over(&mut pair);
     pair.wait("alpha to be gone for beta", |pair| pair.beta.sees("alpha") == "dead");
     pair.alpha.start();
-    pair.friends();
+    pair.wait_until_joined();
     pair.settled("alpha");
     assert_eq!(pair.beta.apache(), [0; 0], "{}", pair.logs());
-    let words = |member: &Member| member.kind == Kind::Ours || member.holds().as_deref() == Some("none");
+    let words = |member: &InteropNode| member.kind == DaemonKind::Systole || member.holds().as_deref() == Some("none");
     assert!(words(&pair.alpha) && words(&pair.beta), "{}", pair.logs());
     pair.never_two(from);
     pair.done(LEFT);

@@ -1,17 +1,17 @@
 //! Sequence numbers in a mixed pair: lost messages are retransmitted, and all are acknowledged.
 
-use super::files::Files;
+use super::files::InteropConfig;
 use super::joining::join;
-use super::member::{Kind, Member};
-use super::pair::{Kinds, Pair, pair};
+use super::member::{DaemonKind, InteropNode};
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::Instant;
 
 /// Each node loses one in ten incoming frames on the only link.
 pub fn losses(kinds: Kinds) {
-    let files = Files {
+    let files = InteropConfig {
         media: "bcast eth0\n",
         more: "keepalive 200ms\nwarntime 2\ndeadtime 4\ninitdead 10\n",
-        ..Files::default()
+        ..InteropConfig::default()
     };
     let mut pair = pair(kinds, &files);
     pair.up();
@@ -20,12 +20,12 @@ pub fn losses(kinds: Kinds) {
     for member in [&pair.alpha, &pair.beta] {
         lossy(member, "10");
     }
-    let filled = |member: &Member| {
+    let filled = |member: &InteropNode| {
         let log = member.original().log();
         count(&log, "lost packet(s) for [") > 4 && count(&log, "No pkts missing from") > 4
     };
     // Two Systole nodes need no retransmissions, because each heartbeat carries the full state.
-    if kinds != (Kind::Ours, Kind::Ours) {
+    if kinds != (DaemonKind::Systole, DaemonKind::Systole) {
         pair.wait("holes filled on both sides", |pair| filled(&pair.alpha) && filled(&pair.beta));
     }
     // This would overflow Heartbeat's queue if the acknowledgements stopped.
@@ -43,13 +43,13 @@ pub fn losses(kinds: Kinds) {
 
 /// A serial link carries only six heartbeats a second, and must not overflow.
 pub fn serial_alone(kinds: Kinds) {
-    join(kinds, &Files { media: "serial /dev/ttyS0\n", ..Files::default() }, &["/dev/ttyS0"]);
+    join(kinds, &InteropConfig { media: "serial /dev/ttyS0\n", ..InteropConfig::default() }, &["/dev/ttyS0"]);
 }
 
 /// The standby is killed and restarted within deadtime. The peer recognises the new incarnation and answers its startup
 /// requests.
 pub fn restarted_at_once(kinds: Kinds) {
-    let mut pair = pair(kinds, &Files::default());
+    let mut pair = pair(kinds, &InteropConfig::default());
     pair.up();
     pair.calm();
     let from = Instant::now();
@@ -59,7 +59,7 @@ pub fn restarted_at_once(kinds: Kinds) {
         let log = pair.alpha.original().log();
         count(&log, "Node beta was started anew") + count(&log, "Heartbeat restart on node beta") == 1
     });
-    pair.friends();
+    pair.wait_until_joined();
     pair.calm();
     pair.settled("alpha");
     pair.never_two(from);
@@ -67,7 +67,7 @@ pub fn restarted_at_once(kinds: Kinds) {
     pair.done(&["Heartbeat restart on node beta", "Late heartbeat"]);
 }
 
-fn lossy(member: &Member, percent: &str) {
+fn lossy(member: &InteropNode, percent: &str) {
     let rules = [
         "add table inet bad",
         "add chain inet bad in { type filter hook input priority 0; }",
@@ -80,11 +80,11 @@ fn lossy(member: &Member, percent: &str) {
 }
 
 /// Ends the packet loss.
-fn whole(member: &Member) {
+fn whole(member: &InteropNode) {
     member.node.run(&["nft", "delete", "table", "inet", "bad"]).unwrap().ok("good network").unwrap();
 }
 
-fn nothing_lost_for_good(pair: &Pair, member: &Member) {
+fn nothing_lost_for_good(pair: &InteropPair, member: &InteropNode) {
     let log = member.original().log();
     for word in ["Irretrievably lost", "Message hist queue", "lost a lot of packets", "is dead", "is gone"] {
         assert_eq!(count(&log, word), 0, "{word} on {}\n{}", member.name(), pair.logs());

@@ -1,52 +1,52 @@
 //! A pair that runs Heartbeat or Systole on each node, with a second service address and a capture of all frames.
 
-use super::capture::Capture;
-use super::files::Files;
-use super::member::{Kind, Member};
+use super::capture::FrameCapture;
+use super::files::InteropConfig;
+use super::member::{DaemonKind, InteropNode};
 use crate::pair::wraps;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
-use systole_lab::{Holders, Original, Turn, last_lines};
+use systole_lab::{AddressMonitor, LegacyHeartbeat, TestPermit, last_lines};
 
 /// The service address of the second group.
 pub const SECOND: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 237);
 /// The timeout for expected events.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Which daemon runs on alpha and which on beta.
-pub type Kinds = (Kind, Kind);
+pub type Kinds = (DaemonKind, DaemonKind);
 
-pub struct Pair {
+pub struct InteropPair {
     // Dropped in this order.
-    pub second: Arc<Holders>,
-    pub capture: Capture,
-    inner: crate::pair::Pair<Member>,
-    files: Files,
+    pub second: Arc<AddressMonitor>,
+    pub capture: FrameCapture,
+    inner: crate::pair::TestPair<InteropNode>,
+    files: InteropConfig,
     began: SystemTime,
     forgiven: Vec<String>,
 }
-wraps!(Pair, crate::pair::Pair<Member>);
+wraps!(InteropPair, crate::pair::TestPair<InteropNode>);
 
 /// A pair with its files written and nothing started.
-pub fn pair(kinds: Kinds, files: &Files) -> Pair {
-    Original::require();
-    let second = Arc::new(Holders::new(SECOND).unwrap());
-    let inner = crate::pair::Pair::new(Some(Turn::take()), PATIENCE, |mut node| {
+pub fn pair(kinds: Kinds, files: &InteropConfig) -> InteropPair {
+    LegacyHeartbeat::require();
+    let second = Arc::new(AddressMonitor::new(SECOND).unwrap());
+    let inner = crate::pair::TestPair::new(Some(TestPermit::take()), WAIT_TIMEOUT, |mut node| {
         node.watched_by(&second).unwrap();
-        let member = Member::new(if node.name() == "alpha" { kinds.0 } else { kinds.1 }, node);
+        let member = InteropNode::new(if node.name() == "alpha" { kinds.0 } else { kinds.1 }, node);
         files.write(&member.node);
         member
     });
     inner.cable.tap();
-    let capture = Capture::start(inner.lab.switch_pid(), &[694]);
-    Pair { second, capture, inner, files: files.clone(), began: SystemTime::now(), forgiven: Vec::new() }
+    let capture = FrameCapture::start(inner.lab.switch_pid(), &[694]);
+    InteropPair { second, capture, inner, files: files.clone(), began: SystemTime::now(), forgiven: Vec::new() }
 }
 
 /// On failure, prints the last frames and the path of the full frames and logs.
-impl Drop for Pair {
+impl Drop for InteropPair {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let frames = self.capture.transcript(&self.files.keys(), self.began);
@@ -58,27 +58,27 @@ impl Drop for Pair {
     }
 }
 
-impl Pair {
+impl InteropPair {
     /// Starts both daemons and waits until alpha serves.
     pub fn up(&mut self) {
         self.alpha.start();
         self.beta.start();
-        self.friends();
+        self.wait_until_joined();
         self.settled("alpha");
     }
 
     /// Waits until each sees the other active.
-    pub fn friends(&self) {
+    pub fn wait_until_joined(&self) {
         self.wait("both to see each other active", |pair| {
             pair.alpha.sees("beta") == "active" && pair.beta.sees("alpha") == "active"
         });
     }
 
-    pub fn member(&self, name: &str) -> &Member {
+    pub fn member(&self, name: &str) -> &InteropNode {
         if name == "alpha" { &self.alpha } else { &self.beta }
     }
 
-    pub fn member_mut(&mut self, name: &str) -> &mut Member {
+    pub fn member_mut(&mut self, name: &str) -> &mut InteropNode {
         if name == "alpha" { &mut self.alpha } else { &mut self.beta }
     }
 
@@ -97,7 +97,7 @@ impl Pair {
     }
 
     /// Waits until `condition` holds, and prints the logs on a timeout.
-    pub fn wait(&self, what: &str, mut condition: impl FnMut(&Pair) -> bool) {
+    pub fn wait(&self, what: &str, mut condition: impl FnMut(&InteropPair) -> bool) {
         self.inner.wait(what, |_| Ok(condition(self)));
     }
 
@@ -130,16 +130,17 @@ impl Pair {
     /// No two machines have held an address at once since `from`.
     pub fn never_two(&self, from: Instant) {
         for holders in [&self.holders, &self.second] {
-            assert_eq!(holders.two_at_once(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());
+            assert_eq!(holders.split_brain_time(from, Instant::now()).unwrap(), Duration::ZERO, "{}", self.logs());
         }
     }
 
     /// Tolerates lost-packet warnings between two Heartbeats, which send some frames out of order. Call this before the
     /// pair changes to or from two Heartbeats.
     pub fn forgive_inverted(&mut self) {
-        let lost = |member: &Member| member.complaints().into_iter().filter(|line| line.contains("lost packet(s) for"));
+        let lost =
+            |member: &InteropNode| member.complaints().into_iter().filter(|line| line.contains("lost packet(s) for"));
         let lost: Vec<String> = lost(&self.alpha).chain(lost(&self.beta)).collect();
-        if self.alpha.kind == Kind::Original && self.beta.kind == Kind::Original {
+        if self.alpha.kind == DaemonKind::Heartbeat && self.beta.kind == DaemonKind::Heartbeat {
             self.forgiven = lost;
         } else {
             assert!(lost.iter().all(|line| self.forgiven.contains(line)), "{lost:#?}\n{}", self.logs());
@@ -148,10 +149,10 @@ impl Pair {
 
     /// Ends a scenario: asserts that Heartbeat logged only `expected` warnings, and that every captured frame decodes.
     pub fn done(mut self, expected: &[&str]) {
-        if self.alpha.kind == Kind::Original && self.beta.kind == Kind::Original {
+        if self.alpha.kind == DaemonKind::Heartbeat && self.beta.kind == DaemonKind::Heartbeat {
             self.forgive_inverted();
         }
-        let all = [&self.alpha, &self.beta].map(Member::complaints);
+        let all = [&self.alpha, &self.beta].map(InteropNode::complaints);
         // Heartbeat logs this whenever a peer returns while its takeover scripts are still running.
         let expected = [expected, &["T_STARTING received during takeover"]].concat();
         let known = |line: &String| self.forgiven.contains(line) || expected.iter().any(|known| line.contains(known));

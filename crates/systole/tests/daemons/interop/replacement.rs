@@ -1,11 +1,11 @@
 //! Replaces Heartbeat with Systole and back, node by node, keeping the configuration and the state directory.
 
-use super::files::Files;
-use super::member::Kind;
+use super::files::InteropConfig;
+use super::member::DaemonKind;
 use super::moves::switchover_by_stop;
-use super::pair::{Kinds, Pair, pair};
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
 /// Replaces the first kind of daemon with the second, on the standby first. With equal kinds, this is a rolling
 /// restart.
@@ -16,8 +16,8 @@ pub fn replace(kinds: Kinds) {
 #[test]
 #[ignore = "make bench-lab"]
 fn no_outage_of_a_replacement_lasts_a_deadtime() {
-    let _alone = Turn::alone();
-    for kinds in [(Kind::Original, Kind::Ours), (Kind::Ours, Kind::Original)] {
+    let _alone = TestPermit::alone();
+    for kinds in [(DaemonKind::Heartbeat, DaemonKind::Systole), (DaemonKind::Systole, DaemonKind::Heartbeat)] {
         let outage = replace_daemons(kinds);
         println!("{kinds:?}: longest outage {outage:?}");
         assert!(outage < Duration::from_secs(4), "{kinds:?}: {outage:?}");
@@ -27,7 +27,7 @@ fn no_outage_of_a_replacement_lasts_a_deadtime() {
 /// Returns the longest outage.
 fn replace_daemons(kinds: Kinds) -> Duration {
     let (old, new) = kinds;
-    let mut pair = pair((old, old), &Files::default());
+    let mut pair = pair((old, old), &InteropConfig::default());
     pair.up();
     pair.calm();
     let from = Instant::now();
@@ -41,9 +41,9 @@ fn replace_daemons(kinds: Kinds) -> Duration {
     assert_eq!(moves, ["alpha", "beta", "alpha"], "two planned moves and no more\n{}", pair.logs());
     let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now()));
     pair.never_two(from);
-    if new == Kind::Ours {
+    if new == DaemonKind::Systole {
         pair.wait("both to know that they speak claims", |pair| {
-            let knows = |member: &super::member::Member| {
+            let knows = |member: &super::member::InteropNode| {
                 let nodes = member.status().nodes;
                 !nodes.is_empty() && nodes.iter().all(|node| node.me || node.systole == Some(true))
             };
@@ -61,26 +61,26 @@ fn replace_daemons(kinds: Kinds) -> Duration {
 }
 
 /// Stops a node's daemon and starts the new kind.
-fn change(pair: &mut Pair, name: &str, new: Kind) {
+fn change(pair: &mut InteropPair, name: &str, new: DaemonKind) {
     if name == "alpha" {
         switchover_by_stop(pair);
     } else {
         pair.member_mut(name).stop();
     }
     pair.forgive_inverted();
-    if name == "alpha" && new == Kind::Original {
+    if name == "alpha" && new == DaemonKind::Heartbeat {
         // Heartbeat never fails back if its peer starts during a takeover.
         pair.settled("beta");
         pair.calm();
     }
     pair.member_mut(name).kind = new;
     pair.member_mut(name).start();
-    pair.friends();
+    pair.wait_until_joined();
     pair.calm();
 }
 
 /// The nodes whose pages the client saw, in order.
-fn moves(pair: &Pair, from: Instant) -> Vec<String> {
+fn moves(pair: &InteropPair, from: Instant) -> Vec<String> {
     pair.prober.look(|seen| {
         let good = seen.answers.iter().filter(|answer| answer.asked > from).filter_map(|answer| answer.who.clone());
         let mut all: Vec<String> = good.collect();

@@ -1,16 +1,16 @@
 //! Runs a mixed pair on a lossy network for `SYSTOLE_SOAK_SECONDS` (default: half an hour). No failover may occur.
 
-use super::files::Files;
-use super::member::{Kind, Member};
-use super::pair::{Kinds, Pair, pair};
+use super::files::InteropConfig;
+use super::member::{DaemonKind, InteropNode};
+use super::pair::{InteropPair, Kinds, pair};
 use std::time::{Duration, Instant};
 
 /// Uses a keepalive of 200 ms, 2 % packet loss on the switch, and a lossless serial link.
 pub fn soak(kinds: Kinds) {
-    let files = Files {
+    let files = InteropConfig {
         more: "keepalive 200ms\nwarntime 2\ndeadtime 4\ninitdead 10\nbaud 115200\n",
         auto_failback: "off",
-        ..Files::default()
+        ..InteropConfig::default()
     };
     let mut pair = pair(kinds, &files);
     pair.up();
@@ -31,7 +31,7 @@ pub fn soak(kinds: Kinds) {
 }
 
 /// Asserts that `owner` stays active for `long`, and that both daemons keep responding.
-fn rest(pair: &Pair, owner: &str, long: Duration) {
+fn rest(pair: &InteropPair, owner: &str, long: Duration) {
     let from = Instant::now();
     let mut looked = Instant::now();
     while from.elapsed() < long {
@@ -52,12 +52,12 @@ fn rest(pair: &Pair, owner: &str, long: Duration) {
     pair.never_two(from);
 }
 
-fn well(pair: &Pair, member: &Member, other: &str) {
+fn well(pair: &InteropPair, member: &InteropNode, other: &str) {
     assert_eq!(member.sees(other), "active", "{} of {other}\n{}", member.name(), pair.logs());
     for link in ["eth0", "/dev/ttyS0"] {
         assert!(member.link_up(other, link), "{link} on {}\n{}", member.name(), pair.logs());
     }
-    if member.kind == Kind::Original {
+    if member.kind == DaemonKind::Heartbeat {
         assert_ne!(member.holds().as_deref(), Some("transition"), "{}", pair.logs());
     }
 }

@@ -2,7 +2,7 @@
 
 use super::shape::flatten;
 use super::{Outputs, parse, program};
-use crate::pair::{CLIENT, Member, write};
+use crate::pair::{CLIENT, TestNode, write};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 use std::cell::RefCell;
@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::fd::AsFd;
 use std::time::Duration;
-use systole_lab::{Machine, Pair, Side, Stop, Turn, Wiring};
+use systole_lab::{LabPair, MachineSpec, PairOptions, PairSide, StopSignal, TestPermit};
 
 /// Generous, because it only guards against hangs.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -27,13 +27,13 @@ status) if [ -e "/run/$1.runs" ]; then echo running; else echo stopped; exit 3; 
 esac
 "#;
 
-pub struct Cluster {
-    pub pair: Pair<Member>,
+pub struct SampledCluster {
+    pub pair: LabPair<TestNode>,
     server: TcpListener,
     /// The bodies that `/hook` has received.
     pub posted: RefCell<Vec<Value>>,
     outputs: RefCell<Outputs>,
-    _turn: Turn,
+    _turn: TestPermit,
 }
 
 /// Tests a condition: `PATH` needs a value other than null there, `PATH=JSON` that value, and `!` negates either.
@@ -52,22 +52,22 @@ pub fn json_lines(text: &str, prefix: &str) -> Vec<Value> {
     lines.filter_map(|line| line.strip_prefix(prefix)).filter(|line| line.starts_with('{')).map(parse).collect()
 }
 
-pub fn start(member: &mut Member) {
+pub fn start(member: &mut TestNode) {
     member.launch(&["systoled", "--log", "json"]).unwrap();
 }
 
-impl Cluster {
+impl SampledCluster {
     /// Writes the files of both nodes, and starts nothing. `initdead` outlasts the test, so a node waits for its peer's start.
-    pub fn new(scenario: &'static str, ha_cf: &str, haresources: &str) -> Cluster {
-        let (turn, program) = (Turn::take(), program());
-        let wiring = Wiring { program: Some(&program), watched: None, patience: TIMEOUT, ..Wiring::default() };
+    pub fn new(scenario: &'static str, ha_cf: &str, haresources: &str) -> SampledCluster {
+        let (turn, program) = (TestPermit::take(), program());
+        let wiring = PairOptions { program: Some(&program), watched: None, timeout: TIMEOUT, ..PairOptions::default() };
         let common = "keepalive 500ms\ndeadtime 4\ninitdead 600\nauto_failback off\nnode alpha beta\nbcast eth0\n";
-        let pair = Pair::new(&Stop::new().unwrap(), &wiring, |node| {
+        let pair = LabPair::new(&StopSignal::new().unwrap(), &wiring, |node| {
             write(&node, "ha.cf", &format!("{common}{ha_cf}"), 0o644);
             write(&node, "haresources", haresources, 0o644);
             write(&node, "authkeys", AUTHKEYS, 0o600);
             write(&node, "resource.d/mock", MOCK, 0o755);
-            Ok(Member::new(node))
+            Ok(TestNode::new(node))
         });
         let pair = pair.unwrap();
         let network = std::fs::File::open(format!("/proc/{}/ns/net", pair.client.pid())).unwrap();
@@ -77,7 +77,7 @@ impl Cluster {
         };
         let server = std::thread::spawn(listen).join().unwrap();
         server.set_nonblocking(true).unwrap();
-        Cluster { pair, server, posted: RefCell::default(), outputs: Outputs::new(scenario).into(), _turn: turn }
+        SampledCluster { pair, server, posted: RefCell::default(), outputs: Outputs::new(scenario).into(), _turn: turn }
     }
 
     /// Writes a file on both nodes.
@@ -86,14 +86,14 @@ impl Cluster {
     }
 
     /// Switches on a third machine, `pi`, with the ha.cf and the key of the pair.
-    pub fn witness(&self) -> Member {
+    pub fn witness(&self) -> TestNode {
         let (name, address) = ("pi".to_owned(), "192.168.1.3/24".to_owned());
         let mut node =
-            self.pair.lab.machine(Machine { name, address, program: Some(program()), serial: None }).unwrap();
+            self.pair.lab.machine(MachineSpec { name, address, program: Some(program()), serial: None }).unwrap();
         node.power_on().unwrap();
         write(&node, "ha.cf", &std::fs::read_to_string(self.pair.alpha.node.disk("/etc/ha.d/ha.cf")).unwrap(), 0o644);
         write(&node, "authkeys", AUTHKEYS, 0o600);
-        Member::new(node)
+        TestNode::new(node)
     }
 
     /// Waits until one of the `candidates` meets all conditions, which blanks separate, and returns it.
@@ -135,7 +135,7 @@ impl Cluster {
 
     /// Runs `systole COMMAND --json` until its output meets the conditions.
     #[track_caller]
-    pub fn poll(&self, member: &Member, command: &str, conditions: &str) -> Value {
+    pub fn poll(&self, member: &TestNode, command: &str, conditions: &str) -> Value {
         // Most commands print nothing until the daemon listens.
         let words: Vec<_> = command.split(' ').chain(["--json"]).collect();
         let run = || Some(member.systole(&words).out).filter(|out| !out.is_empty());
@@ -144,13 +144,13 @@ impl Cluster {
 
     /// Samples the whole output of a command.
     #[track_caller]
-    pub fn sample(&self, side: Side, command: &'static str, conditions: &str) {
+    pub fn sample(&self, side: PairSide, command: &'static str, conditions: &str) {
         self.sample_parts(side, command, &[""], conditions);
     }
 
     /// Samples these paths of the output of a command.
     #[track_caller]
-    pub fn sample_parts(&self, side: Side, command: &'static str, parts: &[&'static str], conditions: &str) {
+    pub fn sample_parts(&self, side: PairSide, command: &'static str, parts: &[&'static str], conditions: &str) {
         let value = self.poll(self.pair.at(side), command, conditions);
         for part in parts {
             self.outputs.borrow_mut().add_part(command, part, value.clone());
@@ -159,13 +159,13 @@ impl Cluster {
 
     /// Samples the first log line that meets the conditions. Other lines may be there by timing alone.
     #[track_caller]
-    pub fn sample_log(&self, side: Side, conditions: &str) {
-        self.add("daemon-log", self.wait(conditions, || json_lines(&self.pair.at(side).said(), "")));
+    pub fn sample_log(&self, side: PairSide, conditions: &str) {
+        self.add("daemon-log", self.wait(conditions, || json_lines(&self.pair.at(side).daemon_log(), "")));
     }
 
     /// Samples the first log line of each of these events, which blanks separate.
     #[track_caller]
-    pub fn sample_events(&self, side: Side, events: &str) {
+    pub fn sample_events(&self, side: PairSide, events: &str) {
         for event in events.split_whitespace() {
             self.sample_log(side, &format!("event({event}).event"));
         }

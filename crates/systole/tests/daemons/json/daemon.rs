@@ -1,11 +1,11 @@
 //! Scenarios with real daemons. The first samples every output in full; the others add parts that only appear with a
 //! feature or a failure. A sample's conditions must pin down everything in it that could depend on timing.
 
-use super::cluster::{Cluster, SERVER, json_lines, start};
+use super::cluster::{SERVER, SampledCluster, json_lines, start};
 use super::parse;
 use crate::pair::{CLIENT, write};
-use systole_lab::Side::{Alpha, Beta};
-use systole_lab::{Process, Side, require_program};
+use systole_lab::PairSide::{Alpha, Beta};
+use systole_lab::{LabProcess, PairSide, require_program};
 
 const SHOP: &str = "alpha 192.168.1.236/24/eth0 mock::shop\n#@ name=shop\n";
 /// A stall of the machine must not count as the death of a node.
@@ -15,18 +15,18 @@ const JOINED: &str = "nodes[].hears_us=true !nodes[].links[].up=false !nodes[].v
 const RUNNING: &str = r#"groups[].here="running" groups[].period.on"#;
 const WEB: &str = "http://127.0.0.1:6940";
 
-fn start_both(cluster: &mut Cluster) {
+fn start_both(cluster: &mut SampledCluster) {
     cluster.pair.both_mut().into_iter().for_each(start);
 }
 
 /// Waits until a node reports this state, without taking a sample.
 #[track_caller]
-fn reach(cluster: &Cluster, side: Side, conditions: &str) {
+fn reach(cluster: &SampledCluster, side: PairSide, conditions: &str) {
     cluster.poll(cluster.pair.at(side), "status", conditions);
 }
 
 /// Starts the web server of a node and a reader of its event stream, and samples the event that says that no daemon runs.
-fn open_event_stream(cluster: &Cluster, side: Side) -> [Process; 2] {
+fn open_event_stream(cluster: &SampledCluster, side: PairSide) -> [LabProcess; 2] {
     let node = &cluster.pair.at(side).node;
     let server = node.spawn("web", &["systole", "web"]).unwrap();
     let read = format!("until curl -sN {WEB}/events; do sleep 0.1; done");
@@ -35,7 +35,7 @@ fn open_event_stream(cluster: &Cluster, side: Side) -> [Process; 2] {
     [server, reader]
 }
 
-fn events(reader: &Process) -> Vec<serde_json::Value> {
+fn events(reader: &LabProcess) -> Vec<serde_json::Value> {
     json_lines(&std::fs::read_to_string(reader.log()).unwrap(), "data: ")
 }
 
@@ -43,7 +43,7 @@ fn events(reader: &Process) -> Vec<serde_json::Value> {
 fn a_pair_from_its_start_to_a_failover() {
     require_program("curl");
     let ha_cf = format!("{DEADTIME_ONLY}ping {CLIENT}\n#@ notify {SERVER}/hook\n");
-    let mut cluster = Cluster::new("pair", &ha_cf, SHOP);
+    let mut cluster = SampledCluster::new("pair", &ha_cf, SHOP);
     cluster.write("rc.d/notice", "#!/bin/sh\nprintf '%s\\n' \"$HA_JSON\" >>/var/notices\n", 0o755);
     cluster.write("/var/notices", "", 0o644);
     let [_server, reader] = open_event_stream(&cluster, Beta);
@@ -93,7 +93,7 @@ fn warm_following_slow_failed_and_blocked_groups() {
                        alpha 192.168.1.237/24/eth0\n#@ follow=cmd=/etc/ha.d/leads\n\
                        alpha mock::web\n#@ name=web\n#@ mock: start=10m\n\
                        alpha mock::db\n#@ name=db\n#@ mock: stop=1s\n";
-    let mut cluster = Cluster::new("services", &format!("{DEADTIME_ONLY}#@ monitor 1s\n"), haresources);
+    let mut cluster = SampledCluster::new("services", &format!("{DEADTIME_ONLY}#@ monitor 1s\n"), haresources);
     cluster.write("leads", "#!/bin/sh\n[ \"$(uname -n)\" = alpha ]\n", 0o755);
     cluster.write("/var/web.slow", "", 0o644);
     start_both(&mut cluster);
@@ -130,7 +130,7 @@ fn warm_following_slow_failed_and_blocked_groups() {
 #[test]
 fn link_failures_a_peer_that_differs_and_a_refused_failover() {
     let ha_cf = format!("{DEADTIME_ONLY}serial /dev/ttyS0\nping_group routers {CLIENT}\nping 192.168.1.99\n");
-    let mut cluster = Cluster::new("network", &ha_cf, SHOP);
+    let mut cluster = SampledCluster::new("network", &ha_cf, SHOP);
     start_both(&mut cluster);
     reach(&cluster, Alpha, &format!("{JOINED} {RUNNING}"));
     cluster.sample_parts(Alpha, "status", &["pings"], "pings[].last_answer_ms");
@@ -169,7 +169,7 @@ fn link_failures_a_peer_that_differs_and_a_refused_failover() {
 #[test]
 fn an_address_conflict_a_partition_and_a_restart() {
     require_program("curl");
-    let mut cluster = Cluster::new("partition", &format!("{DEADTIME_ONLY}serial /dev/ttyS0\n"), SHOP);
+    let mut cluster = SampledCluster::new("partition", &format!("{DEADTIME_ONLY}serial /dev/ttyS0\n"), SHOP);
     cluster.write("authkeys", "auth 1\n1 crc\n2 sha1 the-next-key\n#@ next 2\n", 0o600);
     start_both(&mut cluster);
     let keys = format!("{JOINED} {RUNNING} nodes[].keys.next protection.open");
@@ -211,7 +211,7 @@ esac
 #[test]
 fn a_replica_with_a_witness() {
     let ha_cf = format!("{DEADTIME_ONLY}#@ witness pi 192.168.1.3\n");
-    let mut cluster = Cluster::new("replica", &ha_cf, "alpha replica 192.168.1.236/24/eth0\nbeta mock::web\n");
+    let mut cluster = SampledCluster::new("replica", &ha_cf, "alpha replica 192.168.1.236/24/eth0\nbeta mock::web\n");
     cluster.write("resource.d/replica", REPLICA, 0o755);
     cluster.write("/var/fit", "complete\n", 0o644);
     let mut pi = cluster.witness();
@@ -262,7 +262,7 @@ fn fences_and_fast_failure_detection() {
     let fence =
         |node, state| format!("#@ fence {node} http off={SERVER}/off is={SERVER}/{state} expect=OFF deadline=5s\n");
     let ha_cf = [fence("alpha", "state"), fence("alpha", "broken"), fence("beta", "state")].concat();
-    let mut cluster = Cluster::new("fence", &ha_cf, &format!("{SHOP}beta replica\n"));
+    let mut cluster = SampledCluster::new("fence", &ha_cf, &format!("{SHOP}beta replica\n"));
     cluster.write("resource.d/replica", REPLICA, 0o755);
     cluster.write("/var/fit", "complete\n", 0o644);
     start_both(&mut cluster);

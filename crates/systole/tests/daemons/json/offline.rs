@@ -3,7 +3,7 @@
 use super::cluster::AUTHKEYS;
 use super::{Outputs, parse, program, stdout};
 use crate::pair::{CLIENT, write};
-use systole_lab::{Lab, Machine, Node, NullModem, Stop, Turn};
+use systole_lab::{Lab, LabNode, MachineSpec, NullModem, StopSignal, TestPermit};
 
 const PAIR: &str = "#@ profile tutorial\nauto_failback off\nnode alpha beta\n";
 const ADDRESS_ONLY: &str = "alpha 192.168.1.236/24/eth0\n";
@@ -55,7 +55,7 @@ alpha 192.168.1.238/24/eth0
 
 /// Runs `check` with these files, and samples its diagnostics and its summary. Returns the number of errors.
 #[track_caller]
-fn check(outputs: &mut Outputs, node: &Node, files: [&str; 2], options: &[&str]) -> u64 {
+fn check(outputs: &mut Outputs, node: &LabNode, files: [&str; 2], options: &[&str]) -> u64 {
     write(node, "ha.cf", files[0], 0o644);
     write(node, "haresources", files[1], 0o644);
     let done = node.run(&[&["systole", "check", "--format", "json"], options].concat()).unwrap();
@@ -70,10 +70,10 @@ fn check(outputs: &mut Outputs, node: &Node, files: [&str; 2], options: &[&str])
 
 #[test]
 fn check_with_valid_invalid_and_fixed_files() {
-    let _turn = Turn::take();
-    let (lab, cable) = (Lab::new(&Stop::new().unwrap()).unwrap(), NullModem::new().unwrap());
+    let _turn = TestPermit::take();
+    let (lab, cable) = (Lab::new(&StopSignal::new().unwrap()).unwrap(), NullModem::new().unwrap());
     let machine = |name: &str, address: &str, serial| {
-        let machine = Machine { name: name.into(), address: address.into(), program: Some(program()), serial };
+        let machine = MachineSpec { name: name.into(), address: address.into(), program: Some(program()), serial };
         let mut node = lab.machine(machine).unwrap();
         node.routed_by(CLIENT).unwrap();
         node.power_on().unwrap();

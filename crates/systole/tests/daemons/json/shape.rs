@@ -15,7 +15,7 @@ const NULL: &str = "null";
 const ABSENT: &str = "absent";
 const TYPES: [&str; 8] = ["object", "array", "string", "integer", "float", "boolean", NULL, ABSENT];
 
-pub struct Sample {
+pub struct JsonSample {
     pub value: Value,
     /// Only this path and those below it count. The empty path is the whole value.
     pub part: &'static str,
@@ -23,7 +23,7 @@ pub struct Sample {
 
 /// Types by key path. In a path, `[]` is any element, `[0]` a position in a tuple, `*` any key of a map, and `(tag)` a variant.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Shape(BTreeMap<String, BTreeSet<&'static str>>);
+pub struct JsonShape(BTreeMap<String, BTreeSet<&'static str>>);
 
 /// Lists a value and everything in it, each with its path.
 pub fn flatten(value: &Value) -> Vec<(String, &Value)> {
@@ -75,15 +75,15 @@ fn join(types: &BTreeSet<&str>) -> String {
     TYPES.into_iter().filter(|name| types.contains(name)).collect::<Vec<_>>().join(" | ")
 }
 
-impl Sample {
+impl JsonSample {
     fn covers(&self, path: &str) -> bool {
         let below = |rest: &str| self.part.is_empty() || rest.is_empty() || rest.starts_with(['.', '[', '(']);
         !path.is_empty() && path.strip_prefix(self.part).is_some_and(below)
     }
 }
 
-impl Shape {
-    pub fn of(samples: &[Sample]) -> Shape {
+impl JsonShape {
+    pub fn of(samples: &[JsonSample]) -> JsonShape {
         let mut shape: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         let mut objects = Vec::new();
         for sample in samples {
@@ -102,11 +102,11 @@ impl Shape {
                 }
             }
         }
-        Shape(shape)
+        JsonShape(shape)
     }
 
     /// Reads the text form. Panics on a malformed line, so that a damaged file cannot weaken the check.
-    pub fn parse(text: &str) -> Shape {
+    pub fn parse(text: &str) -> JsonShape {
         let line = |line: &str| {
             let (path, types) = line.split_once(": ").unwrap_or_else(|| panic!("expected `path: types`: {line}"));
             let known = |name| TYPES.into_iter().find(|known| *known == name);
@@ -114,13 +114,13 @@ impl Shape {
             (path.to_owned(), types.collect())
         };
         assert!(!text.is_empty(), "the shape is empty");
-        Shape(text.lines().map(line).collect())
+        JsonShape(text.lines().map(line).collect())
     }
 
     /// Describes each path at which `current` breaks a reader of this shape.
     ///
     /// A key may cease to be null or absent. If it was only ever seen as null, its type is unknown, and it only has to exist.
-    pub fn breaks(&self, current: &Shape) -> Vec<String> {
+    pub fn breaks(&self, current: &JsonShape) -> Vec<String> {
         let compare = |(path, recorded): (&String, &BTreeSet<&'static str>)| {
             let Some(found) = current.0.get(path) else { return Some(format!("{path} is missing")) };
             let is_value = |name: &&&str| ![NULL, ABSENT].contains(*name);
@@ -133,7 +133,7 @@ impl Shape {
     }
 }
 
-impl fmt::Display for Shape {
+impl fmt::Display for JsonShape {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(path, types)| writeln!(f, "{path}: {}", join(types)))
     }

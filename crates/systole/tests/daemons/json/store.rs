@@ -1,14 +1,14 @@
 //! Stores recorded shapes as `VERSION/OUTPUT.SCENARIO.txt`, using the version that the recorded program prints.
 
-use super::shape::{Sample, Shape};
+use super::shape::{JsonSample, JsonShape};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The shapes of one scenario, by the name of the output.
-pub type Shapes = BTreeMap<&'static str, Shape>;
+pub type Shapes = BTreeMap<&'static str, JsonShape>;
 
-pub struct Store {
+pub struct ShapeStore {
     root: PathBuf,
 }
 
@@ -24,9 +24,9 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-impl Store {
-    pub fn new(root: PathBuf) -> Store {
-        Store { root }
+impl ShapeStore {
+    pub fn new(root: PathBuf) -> ShapeStore {
+        ShapeStore { root }
     }
 
     /// Lists the files of all versions.
@@ -60,7 +60,7 @@ impl Store {
         let mut breaks: Vec<_> = unrecorded.map(|output| format!("{output}.{scenario}.txt is not recorded")).collect();
         for file in &files {
             let found = match shapes.get(file.output.as_str()) {
-                Some(shape) => Shape::parse(&fs::read_to_string(&file.path).unwrap()).breaks(shape),
+                Some(shape) => JsonShape::parse(&fs::read_to_string(&file.path).unwrap()).breaks(shape),
                 None => vec!["the scenario has no sample of this output".to_owned()],
             };
             let name = file.path.strip_prefix(&self.root).unwrap().display();
@@ -71,13 +71,13 @@ impl Store {
 }
 
 fn example(output: &'static str, value: serde_json::Value) -> Shapes {
-    [(output, Shape::of(&[Sample { value, part: "" }]))].into()
+    [(output, JsonShape::of(&[JsonSample { value, part: "" }]))].into()
 }
 
 #[test]
 fn recording_neither_replaces_nor_hides_an_earlier_shape() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(directory.path().to_owned());
+    let store = ShapeStore::new(directory.path().to_owned());
     store.record("1.0.0", "pair", &example("status", serde_json::json!({"a": 1})));
     let changed = example("status", serde_json::json!({"a": "1"}));
     for version in ["1.0.0", "2.0.0"] {
@@ -89,7 +89,7 @@ fn recording_neither_replaces_nor_hides_an_earlier_shape() {
 #[test]
 fn an_output_without_a_file_and_a_file_without_an_output_are_reported() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(directory.path().to_owned());
+    let store = ShapeStore::new(directory.path().to_owned());
     store.record("1.0.0", "pair", &example("status", serde_json::json!({"a": 1})));
     let expected = ["why.pair.txt is not recorded", "1.0.0/status.pair.txt: the scenario has no sample of this output"];
     assert_eq!(store.breaks("pair", &example("why", serde_json::json!({"a": 1}))), expected);

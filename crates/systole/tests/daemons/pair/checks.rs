@@ -1,9 +1,9 @@
 //! Waits and assertions that hold on any machine, because they check events and causes rather than elapsed time.
 
-use super::{ADDRESS, ASKED, Member, Pair, TIMEOUT, signal};
+use super::{ADDRESS, ASKED, TIMEOUT, TestNode, TestPair, signal};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
-use systole_lab::{Finished, Status};
+use systole_lab::{LabOutput, StatusJson};
 
 /// How long the kernel will keep the service address on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,22 +13,22 @@ pub enum Lifetime {
     Forever,
 }
 
-impl Pair {
+impl TestPair {
     /// Waits for a log line. The hands process writes it some time after its effect can be seen.
     #[track_caller]
-    pub fn wait_for_log(&self, member: &Member, text: &str) {
-        self.wait(&format!("{} to log {text:?}", member.name()), |_| Ok(member.said().contains(text)));
+    pub fn wait_for_log(&self, member: &TestNode, text: &str) {
+        self.wait(&format!("{} to log {text:?}", member.name()), |_| Ok(member.daemon_log().contains(text)));
     }
 
     /// Waits until the reason for the first group's state on that node contains `text`.
     #[track_caller]
-    pub fn wait_for_reason(&self, member: &Member, text: &str) {
+    pub fn wait_for_reason(&self, member: &TestNode, text: &str) {
         self.wait(&format!("{} to give the reason {text:?}", member.name()), |_| Ok(member.why().contains(text)));
     }
 
     /// Waits until `systole status` on that node exits with 0.
     #[track_caller]
-    pub fn wait_until_healthy(&self, member: &Member) {
+    pub fn wait_until_healthy(&self, member: &TestNode) {
         let mut last = String::new();
         let healthy = self.until("a healthy status", |_| {
             let status = member.systole(&["status"]);
@@ -40,7 +40,7 @@ impl Pair {
 
     /// Waits until that node has finished the start of the first group. Until then the node that ran it before can cancel the failover.
     #[track_caller]
-    pub fn wait_until_started(&self, member: &Member) {
+    pub fn wait_until_started(&self, member: &TestNode) {
         self.wait(&format!("{} to finish its start", member.name()), |_| Ok(member.status().group().here == "running"));
     }
 
@@ -73,7 +73,7 @@ impl Pair {
 
     /// Waits until that node renews the service address, and returns the seconds that are left then.
     #[track_caller]
-    pub fn wait_for_renewal(&self, member: &Member) -> u32 {
+    pub fn wait_for_renewal(&self, member: &TestNode) -> u32 {
         let mut before = u32::MAX;
         let renewed = self.until("a renewal of the address", |_| {
             let Lifetime::Seconds(left) = member.lifetime() else { return Ok(None) };
@@ -99,13 +99,13 @@ impl Pair {
     }
 
     /// Replaces the client by one that waits for slow answers, so that only a refused or broken request fails. Returns the moment
-    /// for [`Pair::uninterrupted`].
+    /// for [`TestPair::uninterrupted`].
     pub fn browse_patiently(&mut self) -> Instant {
-        self.prober = self.client.probe_patiently(ADDRESS, Duration::from_secs(1) / ASKED, TIMEOUT).unwrap();
+        self.prober = self.client.probe_with_timeout(ADDRESS, Duration::from_secs(1) / ASKED, TIMEOUT).unwrap();
         Instant::now()
     }
 
-    /// Asserts that `who` has held the address without a break since [`Pair::browse_patiently`], and that no request has failed.
+    /// Asserts that `who` has held the address without a break since [`TestPair::browse_patiently`], and that no request has failed.
     #[track_caller]
     pub fn uninterrupted(&self, who: &str, from: Instant) {
         self.settled(who);
@@ -115,14 +115,14 @@ impl Pair {
     }
 
     /// Runs `systole reload` and starts the next daemon, as a user without a service manager does.
-    pub fn reload(&mut self, side: systole_lab::Side) {
+    pub fn reload(&mut self, side: systole_lab::PairSide) {
         self.when_ready(self.at(side), &["reload"]);
         self.at_mut(side).start();
     }
 
     /// Runs a command that restarts the daemon. Waits while the node answers that it or its peer is busy; any other refusal fails.
     #[track_caller]
-    pub fn when_ready(&self, member: &Member, words: &[&str]) -> Finished {
+    pub fn when_ready(&self, member: &TestNode, words: &[&str]) -> LabOutput {
         let answer = self.until(&format!("{} to be ready for {words:?}", member.name()), |_| {
             let done = member.systole(words);
             // Released versions print "and try again".
@@ -141,10 +141,10 @@ impl Pair {
     }
 }
 
-impl Member {
-    /// Waits until the daemon answers. An assertion on [`Member::status`] may see the empty status of one that is slow to do so.
+impl TestNode {
+    /// Waits until the daemon answers. An assertion on [`TestNode::status`] may see the empty status of one that is slow to do so.
     #[track_caller]
-    pub fn live_status(&self) -> Status {
+    pub fn live_status(&self) -> StatusJson {
         self.until("the daemon to answer", || Some(self.status()).filter(|status| !status.nodes.is_empty()))
     }
 
@@ -158,7 +158,7 @@ impl Member {
         };
         let main: Vec<u32> =
             all.iter().copied().filter(|pid| parent(*pid).is_some_and(|of| !all.contains(&of))).collect();
-        assert_eq!(main.len(), 1, "main processes of Apache on {}\n{}", self.name(), self.said());
+        assert_eq!(main.len(), 1, "main processes of Apache on {}\n{}", self.name(), self.daemon_log());
         main[0]
     }
 
@@ -166,7 +166,7 @@ impl Member {
     pub fn kill_daemon(&mut self) {
         let hands = self.hands();
         // Stopped first: hands would react to the end of heart, and heart would replace a killed hands process.
-        assert!(signal(&hands, Signal::STOP), "no hands process\n{}", self.said());
+        assert!(signal(&hands, Signal::STOP), "no hands process\n{}", self.daemon_log());
         self.daemon().signal(Signal::KILL).unwrap();
         assert!(signal(&hands, Signal::KILL));
         assert!(self.daemon().wait(TIMEOUT).unwrap().is_some());
@@ -184,7 +184,7 @@ impl Member {
 
     #[track_caller]
     fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-        let found = systole_lab::Stop::new().unwrap().until(TIMEOUT, || Ok(look())).unwrap();
-        found.unwrap_or_else(|| panic!("waited {TIMEOUT:?} on {} for {what}\n{}", self.name(), self.said()))
+        let found = systole_lab::StopSignal::new().unwrap().until(TIMEOUT, || Ok(look())).unwrap();
+        found.unwrap_or_else(|| panic!("waited {TIMEOUT:?} on {} for {what}\n{}", self.name(), self.daemon_log()))
     }
 }

@@ -1,6 +1,6 @@
 //! An in-memory ext4 disk. It can fill up, loses unsynced data in a power failure, and is not slowed by other I/O.
 
-use crate::pair::Member;
+use crate::pair::TestNode;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
@@ -14,7 +14,7 @@ const SHUT_DOWN: &str = "ioctl(STDIN, 0x8004587d, my $how = pack('I', 2)) or die
 const SIZE: u64 = 6 << 30;
 
 /// A loop device. The kernel takes it away with its last user, however the test ends.
-pub struct Disk {
+pub struct LoopDisk {
     device: File,
     place: &'static str,
 }
@@ -25,7 +25,7 @@ fn run(command: &mut Command) -> String {
     String::from_utf8(done.stdout).unwrap()
 }
 
-impl Disk {
+impl LoopDisk {
     /// Skips the calling test where no disk can be made.
     pub fn require() {
         ["mkfs.ext4", "losetup", "perl"].into_iter().for_each(require_program);
@@ -35,18 +35,18 @@ impl Disk {
     }
 
     /// Creates an empty disk, to be mounted at `place`.
-    pub fn new(place: &'static str) -> Disk {
+    pub fn new(place: &'static str) -> LoopDisk {
         let image = tempfile::NamedTempFile::new_in("/dev/shm").unwrap();
         image.as_file().set_len(SIZE).unwrap();
         run(Command::new("mkfs.ext4").args(["-q", "-E", "lazy_itable_init=1,lazy_journal_init=1"]).arg(image.path()));
         let path = run(Command::new("losetup").args(["--find", "--show"]).arg(image.path()));
         let device = File::open(path.trim()).unwrap();
         run(Command::new("losetup").args(["--detach", path.trim()]));
-        Disk { device, place }
+        LoopDisk { device, place }
     }
 
     /// Two machines that mount one disk see the same files, as on a NAS.
-    pub fn mount(&self, member: &Member) {
+    pub fn mount(&self, member: &TestNode) {
         let (number, place) = (self.device.metadata().unwrap().rdev(), self.place);
         let (major, minor) = (rustix::fs::major(number), rustix::fs::minor(number));
         member.sh(&format!(
@@ -55,7 +55,7 @@ impl Disk {
     }
 
     /// Cuts the power of the node that has mounted the disk, and returns the time.
-    pub fn power_cut(&self, member: &mut Member) -> Instant {
+    pub fn power_cut(&self, member: &mut TestNode) -> Instant {
         // Keep the mount open, or it would be unmounted cleanly when the node's namespace ends.
         let mounted = File::open(format!("/proc/{}/root{}", member.node.pid().unwrap(), self.place)).unwrap();
         member.power_cut();
@@ -67,7 +67,7 @@ impl Disk {
     }
 
     /// Leaves no block free, not even for root; or gives them back.
-    pub fn fill(&self, member: &Member, full: bool) {
+    pub fn fill(&self, member: &TestNode, full: bool) {
         let file = format!("{}/filler", self.place);
         let fill = format!("fallocate -l {SIZE} {file}; cat /dev/zero >{file}.rest; true");
         // Synced, or the next power cut would bring the filler back.

@@ -3,15 +3,15 @@
 //! `make chaos-data` runs it. Only Systole also gets the administrators' actions, and `CHAOS_PATRONI=0` runs it alone.
 //! With `CHAOS_ASYNC=1` clients commit asynchronously, and the test must fail.
 
-use super::misfortune::{Kind, Misfortune, Whom};
+use super::misfortune::{DatabaseFault, DatabaseFaultKind, FaultTarget};
 use super::patroni::Patroni;
-use super::site::{ALPHA, BETA, Site, THIRD, card};
+use super::site::{ALPHA, BETA, DatabaseSite, THIRD, node_address};
 use super::systole::Systole;
 use crate::stalls::{Dice, number};
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
-use systole_lab::{Turn, require_program};
+use systole_lab::{TestPermit, require_program};
 
 /// The longest wait for commits to resume during a fault. The fault then lasts up to four seconds more.
 const LONGEST: Duration = Duration::from_secs(35);
@@ -22,8 +22,8 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// One fault and its timing.
 #[derive(Debug, Clone, Copy)]
-struct Plan {
-    misfortune: Misfortune,
+struct FaultPlan {
+    misfortune: DatabaseFault,
     lingers: Duration,
     /// Whether the fault is repaired without waiting for the cluster to react.
     short: bool,
@@ -32,24 +32,24 @@ struct Plan {
 }
 
 /// Returns an endless sequence of faults, determined by the seed.
-fn plans(seed: u64) -> impl Iterator<Item = Plan> {
+fn plans(seed: u64) -> impl Iterator<Item = FaultPlan> {
     let (mut dice, mut deck) = (Dice::new(seed, 0), Vec::new());
     std::iter::from_fn(move || {
         if deck.is_empty() {
-            deck = Misfortune::deck(&mut dice);
+            deck = DatabaseFault::deck(&mut dice);
         }
         let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
         let (short, hurry) = (dice.next().is_multiple_of(5), dice.next().is_multiple_of(5).then_some(pause));
-        Some(Plan { misfortune: deck.pop()?, lingers, short, hurry })
+        Some(FaultPlan { misfortune: deck.pop()?, lingers, short, hurry })
     })
 }
 
-struct Column {
+struct Contender {
     name: &'static str,
-    site: Site,
+    site: DatabaseSite,
     whole: bool,
     /// The clients' longest wait in each fault that hit a healthy cluster and was not short.
-    waits: BTreeMap<Misfortune, Vec<Duration>>,
+    waits: BTreeMap<DatabaseFault, Vec<Duration>>,
     turns: u32,
     persons: u32,
 }
@@ -65,15 +65,16 @@ fn within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     true
 }
 
-impl Column {
-    fn new(name: &'static str, site: Site) -> Column {
-        Column { name, site, whole: true, waits: BTreeMap::new(), turns: 0, persons: 0 }
+impl Contender {
+    fn new(name: &'static str, site: DatabaseSite) -> Contender {
+        Contender { name, site, whole: true, waits: BTreeMap::new(), turns: 0, persons: 0 }
     }
 
     fn endure(&mut self, seed: u64, span: Duration) {
         let (start, mut twice) = (Instant::now(), 0);
         let is_systole = self.name == SYSTOLE;
-        let applies = |plan: &Plan| is_systole || !matches!(plan.misfortune.0, Kind::Administration(_));
+        let applies =
+            |plan: &FaultPlan| is_systole || !matches!(plan.misfortune.0, DatabaseFaultKind::Administration(_));
         for plan in plans(seed).filter(applies).take_while(|_| start.elapsed() < span) {
             let (at, said) = (start.elapsed().as_secs(), self.suffer(plan));
             let marks = [(plan.short, ", short"), (plan.hurry.is_some(), ", no rest")];
@@ -90,16 +91,16 @@ impl Column {
     }
 
     /// Injects and repairs one fault, and returns its timings as text.
-    fn suffer(&mut self, plan: Plan) -> String {
+    fn suffer(&mut self, plan: FaultPlan) -> String {
         let one = plan.misfortune;
         let machine = one.machine(&self.site);
-        if self.name == SYSTOLE && one == Misfortune(Kind::PowerCut, Whom::Writer) {
+        if self.name == SYSTOLE && one == DatabaseFault(DatabaseFaultKind::PowerCut, FaultTarget::Writer) {
             // Short outages that the peer has survived raise this timeout, up to deadtime.
             let status = crate::asked::status(&self.site.at(1 - machine).node);
             println!("         fast failure detection: {}", status["nodes"][machine]["silence"]["pulse"]);
         }
         let from = Instant::now();
-        one.strike(&mut self.site, machine);
+        one.inject(&mut self.site, machine);
         let (struck, long) = (Instant::now(), !plan.short && one.leaves_a_writer());
         if long {
             within(LONGEST, || self.site.rows().go_on(struck));
@@ -109,7 +110,7 @@ impl Column {
         if long && self.whole {
             self.waits.entry(one).or_default().push(wait);
         }
-        one.mend(&mut self.site, machine);
+        one.repair(&mut self.site, machine);
         let mended = Instant::now();
         match plan.hurry {
             Some(pause) => sleep(pause),
@@ -148,13 +149,13 @@ impl Column {
     fn missing(&self) -> usize {
         let mut missing = None;
         self.site.wait("the rows of the writer", || {
-            missing = self.site.rows().missing(card(self.site.writer())).ok();
+            missing = self.site.rows().missing(node_address(self.site.writer())).ok();
             missing.is_some()
         });
         missing.unwrap()
     }
 
-    fn waited(&self, one: Misfortune) -> String {
+    fn waited(&self, one: DatabaseFault) -> String {
         let mut waits: Vec<f64> = self.waits.get(&one).into_iter().flatten().map(Duration::as_secs_f64).collect();
         waits.sort_by(f64::total_cmp);
         let Some(worst) = waits.last() else { return "-".to_owned() };
@@ -162,8 +163,8 @@ impl Column {
     }
 }
 
-fn report(columns: &[Column], systole: &Column) {
-    let line = |what: &str, cell: &dyn Fn(&Column) -> String| {
+fn report(columns: &[Contender], systole: &Contender) {
+    let line = |what: &str, cell: &dyn Fn(&Contender) -> String| {
         println!("| {what} | {} |", columns.iter().map(cell).collect::<Vec<_>>().join(" | "));
     };
     line("", &|column| column.name.to_owned());
@@ -174,8 +175,12 @@ fn report(columns: &[Column], systole: &Column) {
     line("numbers confirmed twice", &|column| column.site.rows().twice().to_string());
     line("recoveries that needed an operator", &|column| column.persons.to_string());
     line("lines of set-up", &|column| column.site.lines.len().to_string());
-    let first = [(Kind::PowerCut, Whom::Writer), (Kind::PowerCut, Whom::Standby), (Kind::Move, Whom::Writer)];
-    let first = first.map(|(kind, whom)| Misfortune(kind, whom));
+    let first = [
+        (DatabaseFaultKind::PowerCut, FaultTarget::Writer),
+        (DatabaseFaultKind::PowerCut, FaultTarget::Standby),
+        (DatabaseFaultKind::Move, FaultTarget::Writer),
+    ];
+    let first = first.map(|(kind, whom)| DatabaseFault(kind, whom));
     for one in first.iter().chain(systole.waits.keys().filter(|one| !first.contains(one))) {
         line(&format!("no row: {one}"), &|column| column.waited(*one));
     }
@@ -183,9 +188,9 @@ fn report(columns: &[Column], systole: &Column) {
 
 #[test]
 #[ignore = "make chaos-data"]
-fn the_same_misfortunes_for_patroni_and_systole() {
+fn the_same_faults_for_patroni_and_systole() {
     require_program("sshd");
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let (seed, minutes) = (number("CHAOS_SEED", std::process::id().into()), number("CHAOS_MINUTES", 7));
     println!(
         "CHAOS_SEED={seed}\nSeconds: longest time without a commit before the repair, and overall; time from \
@@ -194,9 +199,9 @@ fn the_same_misfortunes_for_patroni_and_systole() {
     let mut columns = Vec::new();
     if number("CHAOS_PATRONI", 1) != 0 {
         ["patroni", "etcd"].into_iter().for_each(require_program);
-        columns.push(Column::new("Patroni", Site::new(&Patroni)));
+        columns.push(Contender::new("Patroni", DatabaseSite::new(&Patroni)));
     }
-    columns.push(Column::new(SYSTOLE, Site::new(&Systole::Nas)));
+    columns.push(Contender::new(SYSTOLE, DatabaseSite::new(&Systole::Nas)));
     std::thread::scope(|scope| {
         for column in &mut columns {
             scope.spawn(move || column.endure(seed, Duration::from_secs(60 * minutes)));

@@ -2,16 +2,16 @@
 
 mod administration;
 
-use super::site::{ALPHA, BETA, Site, THIRD};
+use super::site::{ALPHA, BETA, DatabaseSite, THIRD};
 use crate::pair::signal;
 use crate::stalls::Dice;
-use administration::Action;
+use administration::AdminAction;
 use rustix::process::Signal;
 use std::fmt;
 use std::time::{Duration, Instant};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
+pub enum DatabaseFaultKind {
     PowerCut,
     /// Both nodes lose power, and the target boots first.
     PowerCutOfBoth,
@@ -24,115 +24,115 @@ pub enum Kind {
     FullDisk,
     Killed,
     Move,
-    Administration(Action),
+    Administration(AdminAction),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Whom {
+pub enum FaultTarget {
     Writer,
     Standby,
     Third,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Misfortune(pub Kind, pub Whom);
+pub struct DatabaseFault(pub DatabaseFaultKind, pub FaultTarget);
 
 /// The faults with their weights. Those in the results table are more frequent.
-const ALL: [(Kind, Whom, u64); 30] = [
-    (Kind::PowerCut, Whom::Writer, 4),
-    (Kind::PowerCut, Whom::Standby, 3),
-    (Kind::PowerCut, Whom::Third, 1),
-    (Kind::PowerCutOfBoth, Whom::Writer, 1),
-    (Kind::PowerCutOfBoth, Whom::Standby, 1),
-    (Kind::OneAfterTheOther, Whom::Writer, 1),
-    (Kind::OneAfterTheOther, Whom::Standby, 1),
-    (Kind::Split, Whom::Writer, 2),
-    (Kind::SilentPort, Whom::Writer, 1),
-    (Kind::SilentPort, Whom::Standby, 1),
-    (Kind::StandsStill, Whom::Writer, 2),
-    (Kind::StandsStill, Whom::Standby, 1),
-    (Kind::FullDisk, Whom::Writer, 1),
-    (Kind::FullDisk, Whom::Standby, 1),
-    (Kind::Killed, Whom::Writer, 1),
-    (Kind::Killed, Whom::Standby, 2),
-    (Kind::Move, Whom::Writer, 3),
-    (Kind::Administration(Action::RestartDatabase), Whom::Writer, 1),
-    (Kind::Administration(Action::RestartDatabase), Whom::Standby, 1),
-    (Kind::Administration(Action::RestartDaemon), Whom::Writer, 1),
-    (Kind::Administration(Action::RestartDaemon), Whom::Standby, 1),
-    (Kind::Administration(Action::SecondCluster), Whom::Writer, 1),
-    (Kind::Administration(Action::ChangeMaxConnections), Whom::Writer, 1),
-    (Kind::Administration(Action::ChangeMaxConnections), Whom::Standby, 1),
-    (Kind::Administration(Action::TypoInSettings), Whom::Writer, 1),
-    (Kind::Administration(Action::ClearStandbyNames), Whom::Writer, 1),
-    (Kind::Administration(Action::FillConnections), Whom::Writer, 1),
-    (Kind::Administration(Action::PauseReplay), Whom::Standby, 1),
-    (Kind::Administration(Action::BaseBackup), Whom::Writer, 1),
-    (Kind::Administration(Action::Rebuild), Whom::Standby, 1),
+const ALL: [(DatabaseFaultKind, FaultTarget, u64); 30] = [
+    (DatabaseFaultKind::PowerCut, FaultTarget::Writer, 4),
+    (DatabaseFaultKind::PowerCut, FaultTarget::Standby, 3),
+    (DatabaseFaultKind::PowerCut, FaultTarget::Third, 1),
+    (DatabaseFaultKind::PowerCutOfBoth, FaultTarget::Writer, 1),
+    (DatabaseFaultKind::PowerCutOfBoth, FaultTarget::Standby, 1),
+    (DatabaseFaultKind::OneAfterTheOther, FaultTarget::Writer, 1),
+    (DatabaseFaultKind::OneAfterTheOther, FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Split, FaultTarget::Writer, 2),
+    (DatabaseFaultKind::SilentPort, FaultTarget::Writer, 1),
+    (DatabaseFaultKind::SilentPort, FaultTarget::Standby, 1),
+    (DatabaseFaultKind::StandsStill, FaultTarget::Writer, 2),
+    (DatabaseFaultKind::StandsStill, FaultTarget::Standby, 1),
+    (DatabaseFaultKind::FullDisk, FaultTarget::Writer, 1),
+    (DatabaseFaultKind::FullDisk, FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Killed, FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Killed, FaultTarget::Standby, 2),
+    (DatabaseFaultKind::Move, FaultTarget::Writer, 3),
+    (DatabaseFaultKind::Administration(AdminAction::RestartDatabase), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::RestartDatabase), FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Administration(AdminAction::RestartDaemon), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::RestartDaemon), FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Administration(AdminAction::SecondCluster), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::ChangeMaxConnections), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::ChangeMaxConnections), FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Administration(AdminAction::TypoInSettings), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::ClearStandbyNames), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::FillConnections), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::PauseReplay), FaultTarget::Standby, 1),
+    (DatabaseFaultKind::Administration(AdminAction::BaseBackup), FaultTarget::Writer, 1),
+    (DatabaseFaultKind::Administration(AdminAction::Rebuild), FaultTarget::Standby, 1),
 ];
 
 /// How long a machine that comes back first is alone.
 const HEAD_START: Duration = Duration::from_secs(5);
 
-fn split(site: &Site, on: &str) {
+fn split(site: &DatabaseSite, on: &str) {
     for member in site.pair.both() {
         let words = ["bridge", "link", "set", "dev", member.node.port().unwrap(), "isolated", on];
         site.pair.lab.on_switch(&words).unwrap().ok("bridge").unwrap();
     }
 }
 
-fn signal_all(site: &Site, machine: usize, name: Option<&str>, which: Signal) {
+fn signal_all(site: &DatabaseSite, machine: usize, name: Option<&str>, which: Signal) {
     // Signal twice, to catch processes that were forked in between.
     for _ in 0..2 {
         signal(&site.at(machine).node.pids(|seen| name.is_none_or(|name| seen.name == name)).unwrap(), which);
     }
 }
 
-impl Misfortune {
+impl DatabaseFault {
     /// Returns a shuffled list with each fault as often as its weight.
-    pub fn deck(dice: &mut Dice) -> Vec<Misfortune> {
+    pub fn deck(dice: &mut Dice) -> Vec<DatabaseFault> {
         let mut deck: Vec<_> =
-            ALL.iter().flat_map(|&(kind, whom, weight)| (0..weight).map(move |_| Misfortune(kind, whom))).collect();
+            ALL.iter().flat_map(|&(kind, whom, weight)| (0..weight).map(move |_| DatabaseFault(kind, whom))).collect();
         deck.sort_by_cached_key(|_| dice.next());
         deck
     }
 
-    pub fn machine(self, site: &Site) -> usize {
+    pub fn machine(self, site: &DatabaseSite) -> usize {
         match self.1 {
-            Whom::Writer => site.writer(),
-            Whom::Standby => ALPHA + BETA - site.writer(),
-            Whom::Third => THIRD,
+            FaultTarget::Writer => site.writer(),
+            FaultTarget::Standby => ALPHA + BETA - site.writer(),
+            FaultTarget::Third => THIRD,
         }
     }
 
-    pub fn strike(self, site: &mut Site, machine: usize) {
+    pub fn inject(self, site: &mut DatabaseSite, machine: usize) {
         match self.0 {
-            Kind::PowerCut | Kind::OneAfterTheOther => _ = site.power_cut(machine),
-            Kind::PowerCutOfBoth => _ = [site.power_cut(machine), site.power_cut(1 - machine)],
-            Kind::Split => split(site, "on"),
-            Kind::SilentPort => _ = site.at(machine).node.silence(true).unwrap(),
-            Kind::StandsStill => {
+            DatabaseFaultKind::PowerCut | DatabaseFaultKind::OneAfterTheOther => _ = site.power_cut(machine),
+            DatabaseFaultKind::PowerCutOfBoth => _ = [site.power_cut(machine), site.power_cut(1 - machine)],
+            DatabaseFaultKind::Split => split(site, "on"),
+            DatabaseFaultKind::SilentPort => _ = site.at(machine).node.silence(true).unwrap(),
+            DatabaseFaultKind::StandsStill => {
                 site.at(machine).node.silence(true).unwrap();
                 signal_all(site, machine, None, Signal::STOP);
             }
-            Kind::FullDisk => site.fill(machine, true),
-            Kind::Killed => signal_all(site, machine, Some("postgres"), Signal::KILL),
+            DatabaseFaultKind::FullDisk => site.fill(machine, true),
+            DatabaseFaultKind::Killed => signal_all(site, machine, Some("postgres"), Signal::KILL),
             // The switchover may be refused right after another fault.
-            Kind::Move => _ = site.at(machine).node.sh(&site.keeper.moves(machine)),
-            Kind::Administration(action) => action.begin(site, machine),
+            DatabaseFaultKind::Move => _ = site.at(machine).node.sh(&site.keeper.moves(machine)),
+            DatabaseFaultKind::Administration(action) => action.begin(site, machine),
         }
     }
 
     /// Whether writes are possible before the repair.
     pub fn leaves_a_writer(self) -> bool {
-        self.0 != Kind::PowerCutOfBoth
+        self.0 != DatabaseFaultKind::PowerCutOfBoth
     }
 
-    pub fn mend(self, site: &mut Site, machine: usize) {
+    pub fn repair(self, site: &mut DatabaseSite, machine: usize) {
         match self.0 {
-            Kind::PowerCut => site.power_on(machine),
-            Kind::PowerCutOfBoth | Kind::OneAfterTheOther => {
-                if self.0 == Kind::OneAfterTheOther {
+            DatabaseFaultKind::PowerCut => site.power_on(machine),
+            DatabaseFaultKind::PowerCutOfBoth | DatabaseFaultKind::OneAfterTheOther => {
+                if self.0 == DatabaseFaultKind::OneAfterTheOther {
                     site.power_cut(1 - machine);
                 }
                 let from = Instant::now();
@@ -140,32 +140,32 @@ impl Misfortune {
                 std::thread::sleep(HEAD_START.saturating_sub(from.elapsed()));
                 site.power_on(1 - machine);
             }
-            Kind::Split => split(site, "off"),
-            Kind::SilentPort | Kind::StandsStill => {
+            DatabaseFaultKind::Split => split(site, "off"),
+            DatabaseFaultKind::SilentPort | DatabaseFaultKind::StandsStill => {
                 site.at(machine).node.silence(false).unwrap();
                 signal_all(site, machine, None, Signal::CONT);
             }
-            Kind::FullDisk => site.fill(machine, false),
-            Kind::Administration(action) => action.undo(site, machine),
-            Kind::Killed | Kind::Move => {}
+            DatabaseFaultKind::FullDisk => site.fill(machine, false),
+            DatabaseFaultKind::Administration(action) => action.undo(site, machine),
+            DatabaseFaultKind::Killed | DatabaseFaultKind::Move => {}
         }
     }
 }
 
-impl fmt::Display for Misfortune {
+impl fmt::Display for DatabaseFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let who = ["the writer", "the standby", "the third machine"][self.1 as usize];
         f.pad(&match self.0 {
-            Kind::PowerCut => format!("power cut of {who}"),
-            Kind::PowerCutOfBoth => format!("power cut of both, {who} back first"),
-            Kind::OneAfterTheOther => format!("power cut of {who}, later of the other"),
-            Kind::Split => "the two lose each other".to_owned(),
-            Kind::SilentPort => format!("{who} is cut from all"),
-            Kind::StandsStill => format!("{who} stands still"),
-            Kind::FullDisk => format!("full disk of {who}"),
-            Kind::Killed => format!("PostgreSQL of {who} killed"),
-            Kind::Move => "planned move".to_owned(),
-            Kind::Administration(action) => format!("{} on {who}", action.name()),
+            DatabaseFaultKind::PowerCut => format!("power cut of {who}"),
+            DatabaseFaultKind::PowerCutOfBoth => format!("power cut of both, {who} back first"),
+            DatabaseFaultKind::OneAfterTheOther => format!("power cut of {who}, later of the other"),
+            DatabaseFaultKind::Split => "the two lose each other".to_owned(),
+            DatabaseFaultKind::SilentPort => format!("{who} is cut from all"),
+            DatabaseFaultKind::StandsStill => format!("{who} stands still"),
+            DatabaseFaultKind::FullDisk => format!("full disk of {who}"),
+            DatabaseFaultKind::Killed => format!("PostgreSQL of {who} killed"),
+            DatabaseFaultKind::Move => "planned move".to_owned(),
+            DatabaseFaultKind::Administration(action) => format!("{} on {who}", action.name()),
         })
     }
 }

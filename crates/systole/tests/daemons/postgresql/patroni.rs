@@ -1,15 +1,15 @@
 //! The baseline for comparison: Patroni in synchronous mode, with etcd on all three hosts.
 
-use super::rows::{TABLE, Way};
-use super::site::{ALPHA, BETA, Keeper, Site, THIRD, card, version};
+use super::rows::{ClientTarget, TABLE};
+use super::site::{ALPHA, BETA, ClusterManager, DatabaseSite, THIRD, node_address, version};
 use systole_lab::NAMES;
 
 pub struct Patroni;
 
 /// `ttl` and `loop_wait` are the least that Patroni 4 allows. It gives a silent standby up as soon as Systole's script does.
 fn patroni_yml(machine: usize) -> String {
-    let (name, ip, version) = (NAMES[machine], card(machine), version());
-    let etcd = [ALPHA, BETA, THIRD].map(|machine| format!("{}:2379", card(machine))).join(",");
+    let (name, ip, version) = (NAMES[machine], node_address(machine), version());
+    let etcd = [ALPHA, BETA, THIRD].map(|machine| format!("{}:2379", node_address(machine))).join(",");
     format!(
         "scope: shop
 name: {name}
@@ -50,8 +50,9 @@ postgresql:
 }
 
 fn etcd_defaults(machine: usize) -> String {
-    let all = [ALPHA, BETA, THIRD].map(|machine| format!("etcd{machine}=http://{}:2380", card(machine))).join(",");
-    let ip = card(machine);
+    let all =
+        [ALPHA, BETA, THIRD].map(|machine| format!("etcd{machine}=http://{}:2380", node_address(machine))).join(",");
+    let ip = node_address(machine);
     format!(
         "ETCD_NAME=etcd{machine}
 ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380
@@ -63,13 +64,13 @@ ETCD_INITIAL_CLUSTER={all}
     )
 }
 
-fn says_yes(site: &Site, machine: usize, page: &str) -> bool {
-    let page = format!("http://{}:{page}", card(machine));
+fn says_yes(site: &DatabaseSite, machine: usize, page: &str) -> bool {
+    let page = format!("http://{}:{page}", node_address(machine));
     site.at(machine).node.run(&["curl", "-sfm2", &page]).is_ok_and(|done| done.status.success())
 }
 
-impl Keeper for Patroni {
-    fn set_up(&self, site: &mut Site) {
+impl ClusterManager for Patroni {
+    fn set_up(&self, site: &mut DatabaseSite) {
         for machine in [ALPHA, BETA] {
             site.writes(machine, "/etc/patroni.yml", &patroni_yml(machine));
             // The clients' access rule is not counted as set-up for either product.
@@ -80,13 +81,16 @@ impl Keeper for Patroni {
             self.boot(site, machine);
         }
         site.wait("Patroni's two copies", || self.is_whole(site));
-        let both =
-            format!("host={},{} user=postgres password=one target_session_attrs=read-write", card(ALPHA), card(BETA));
+        let both = format!(
+            "host={},{} user=postgres password=one target_session_attrs=read-write",
+            node_address(ALPHA),
+            node_address(BETA)
+        );
         site.at(ALPHA).sh(&format!("psql '{both}' -c '{TABLE}'"));
     }
 
     /// Both are started again when they end, as by a unit.
-    fn boot(&self, site: &mut Site, machine: usize) {
+    fn boot(&self, site: &mut DatabaseSite, machine: usize) {
         let etcd = "set -a; . /etc/default/etcd; while :; do etcd --data-dir /var/lib/etcd; sleep 1; done";
         site.spawn(machine, "etcd", etcd);
         if machine != THIRD {
@@ -96,7 +100,7 @@ impl Keeper for Patroni {
         }
     }
 
-    fn is_whole(&self, site: &Site) -> bool {
+    fn is_whole(&self, site: &DatabaseSite) -> bool {
         let led =
             |leader: usize| says_yes(site, 1 - leader, "8008/synchronous") && says_yes(site, leader, "8008/primary");
         (led(ALPHA) || led(BETA))
@@ -111,13 +115,13 @@ impl Keeper for Patroni {
         )
     }
 
-    fn repair(&self, site: &Site) -> bool {
+    fn repair(&self, site: &DatabaseSite) -> bool {
         let reinit = format!("patronictl -c /etc/patroni.yml reinit shop {} --force", NAMES[1 - site.writer()]);
         site.at(site.writer()).node.sh(&reinit).is_ok()
     }
 
     /// Clients connect to both nodes directly, because a proxy or a service address would cost Patroni time and set-up.
-    fn ways(&self) -> Vec<Way> {
-        [ALPHA, BETA].map(|machine| Way { address: card(machine), timed: true }).into()
+    fn ways(&self) -> Vec<ClientTarget> {
+        [ALPHA, BETA].map(|machine| ClientTarget { address: node_address(machine), timed: true }).into()
     }
 }

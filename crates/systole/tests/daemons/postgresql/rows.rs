@@ -1,7 +1,7 @@
 //! Clients that insert numbered rows and record each commit. The server assigns the next number, so a duplicate reveals
 //! two primaries or a lost commit.
 
-use super::session::Session;
+use super::session::SqlSession;
 use crate::stalls::number;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::collections::BTreeSet;
@@ -13,35 +13,35 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
-use systole_lab::Client;
+use systole_lab::LabClient;
 
 pub const TABLE: &str = "create table orders (n bigint primary key, tag bigint)";
 /// After this long without a response, a client checks whether its query is still running.
 const DOUBT: Duration = Duration::from_millis(100);
 /// Between two tries, and between the rows of a client that is not timed.
 const SLOWLY: Duration = Duration::from_millis(50);
-const PATIENCE: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Where one client writes.
 #[derive(Debug, Clone, Copy)]
-pub struct Way {
+pub struct ClientTarget {
     pub address: Ipv4Addr,
     /// Whether the client writes at full speed and is timed. The other clients detect an illegitimate primary.
     pub timed: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub struct Confirmed {
+pub struct CommittedRow {
     pub number: u64,
     pub tag: u64,
-    pub way: Way,
+    pub way: ClientTarget,
     pub sent: Instant,
     pub at: Instant,
 }
 
 #[derive(Default)]
-struct Book {
-    confirmed: Mutex<Vec<Confirmed>>,
+struct CommitLog {
+    confirmed: Mutex<Vec<CommittedRow>>,
     numbers: Mutex<BTreeSet<u64>>,
     twice: AtomicU64,
     tags: AtomicU64,
@@ -49,7 +49,7 @@ struct Book {
 }
 
 pub struct Rows {
-    book: Arc<Book>,
+    book: Arc<CommitLog>,
     network: Arc<File>,
     clients: Vec<JoinHandle<()>>,
 }
@@ -63,10 +63,10 @@ fn in_network<T: Send + 'static>(network: &Arc<File>, work: impl FnOnce() -> T +
 }
 
 impl Rows {
-    pub fn start(client: &Client, ways: &[Way]) -> Rows {
+    pub fn start(client: &LabClient, ways: &[ClientTarget]) -> Rows {
         let network = Arc::new(File::open(format!("/proc/{}/ns/net", client.pid())).unwrap());
-        let book = Arc::<Book>::default();
-        let start = |&way: &Way| {
+        let book = Arc::<CommitLog>::default();
+        let start = |&way: &ClientTarget| {
             let book = Arc::clone(&book);
             in_network(&network, move || {
                 while book.write(way).is_err() && book.is_open() {
@@ -79,7 +79,7 @@ impl Rows {
     }
 
     /// In the order of their confirmation.
-    pub fn confirmed(&self) -> MutexGuard<'_, Vec<Confirmed>> {
+    pub fn confirmed(&self) -> MutexGuard<'_, Vec<CommittedRow>> {
         self.book.confirmed.lock().unwrap()
     }
 
@@ -100,9 +100,9 @@ impl Rows {
     /// How many of the rows confirmed so far the server at that address lacks.
     pub fn missing(&self, address: Ipv4Addr) -> Result<usize> {
         let confirmed: Vec<String> = self.confirmed().iter().map(|row| format!("{} {}", row.number, row.tag)).collect();
-        let timeout = 30 * PATIENCE;
+        let timeout = 30 * QUERY_TIMEOUT;
         let ask = move || {
-            Session::open_within(address, "", timeout, timeout)?.ask("select n || ' ' || tag from orders", timeout)
+            SqlSession::open_within(address, "", timeout, timeout)?.ask("select n || ' ' || tag from orders", timeout)
         };
         let there: BTreeSet<String> = in_network(&self.network, ask).join().unwrap()?.into_iter().collect();
         Ok(confirmed.iter().filter(|row| !there.contains(*row)).count())
@@ -121,19 +121,19 @@ impl Drop for Rows {
     }
 }
 
-impl Book {
+impl CommitLog {
     fn is_open(&self) -> bool {
         !self.closed.load(Ordering::Relaxed)
     }
 
     /// One connection, until it fails.
-    fn write(&self, way: Way) -> Result<()> {
+    fn write(&self, way: ClientTarget) -> Result<()> {
         let name = format!("client {}", self.tags.fetch_add(1, Ordering::Relaxed));
         let commit = if number("CHAOS_ASYNC", 0) == 0 { "on" } else { "local" };
         let pause = if way.timed { Duration::from_millis(number("CHAOS_PAUSE_MS", 0)) } else { SLOWLY };
         let mut session =
-            Session::open(way.address, &format!("application_name\0{name}\0synchronous_commit\0{commit}\0"))?;
-        while self.is_open() && session.ask("select pg_is_in_recovery()", PATIENCE)? == ["t"] {
+            SqlSession::open(way.address, &format!("application_name\0{name}\0synchronous_commit\0{commit}\0"))?;
+        while self.is_open() && session.ask("select pg_is_in_recovery()", QUERY_TIMEOUT)? == ["t"] {
             sleep(SLOWLY);
         }
         while self.is_open() {
@@ -143,7 +143,7 @@ impl Book {
             ))?;
             if let Some(number) = self.outcome(&mut session, way, &name)?.first() {
                 let (number, mut confirmed) = (number.parse().unwrap(), self.confirmed.lock().unwrap());
-                confirmed.push(Confirmed { number, tag, way, sent, at: Instant::now() });
+                confirmed.push(CommittedRow { number, tag, way, sent, at: Instant::now() });
                 self.twice.fetch_add((!self.numbers.lock().unwrap().insert(number)).into(), Ordering::Relaxed);
             }
             sleep(pause);
@@ -153,18 +153,18 @@ impl Book {
 
     /// Waits while a response is possible, because a late one is a commit too. A second connection detects that the
     /// address has moved, which would take TCP seconds.
-    fn outcome(&self, session: &mut Session, way: Way, name: &str) -> Result<Vec<String>> {
+    fn outcome(&self, session: &mut SqlSession, way: ClientTarget, name: &str) -> Result<Vec<String>> {
         let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
         let mut forgotten = false;
         loop {
-            let patience = if way.timed { DOUBT } else { PATIENCE };
+            let patience = if way.timed { DOUBT } else { QUERY_TIMEOUT };
             if let Some(answer) = session.answer(if forgotten { DOUBT / 10 } else { patience })? {
                 return answer.map_err(std::io::Error::other);
             }
             if forgotten || !self.is_open() {
                 return Err(std::io::ErrorKind::TimedOut.into());
             }
-            let asked = Session::open(way.address, "").and_then(|mut second| second.ask(&works, PATIENCE));
+            let asked = SqlSession::open(way.address, "").and_then(|mut second| second.ask(&works, QUERY_TIMEOUT));
             forgotten = asked.is_ok_and(|rows| rows.is_empty());
         }
     }

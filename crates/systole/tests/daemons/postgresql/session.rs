@@ -8,7 +8,7 @@ use std::time::Duration;
 const CONNECT: Duration = Duration::from_millis(50);
 const GREETING: Duration = Duration::from_secs(2);
 
-pub struct Session {
+pub struct SqlSession {
     stream: TcpStream,
     /// What has come of the answer so far.
     input: Vec<u8>,
@@ -17,24 +17,24 @@ pub struct Session {
 }
 
 /// The first column of each row, or the server's error.
-pub type Answer = std::result::Result<Vec<String>, String>;
+pub type QueryResult = std::result::Result<Vec<String>, String>;
 
 fn framed(kind: &[u8], body: &[u8]) -> Vec<u8> {
     [kind, &u32::try_from(body.len() + 4).unwrap().to_be_bytes(), body].concat()
 }
 
-impl Session {
+impl SqlSession {
     /// `settings` are names and values, each ended by a zero.
-    pub fn open(address: Ipv4Addr, settings: &str) -> Result<Session> {
-        Session::open_within(address, settings, CONNECT, GREETING)
+    pub fn open(address: Ipv4Addr, settings: &str) -> Result<SqlSession> {
+        SqlSession::open_within(address, settings, CONNECT, GREETING)
     }
 
     /// Opens a session with timeouts of its own for the connection and for the greeting of the server.
-    pub fn open_within(address: Ipv4Addr, settings: &str, connect: Duration, greeting: Duration) -> Result<Session> {
+    pub fn open_within(address: Ipv4Addr, settings: &str, connect: Duration, greeting: Duration) -> Result<SqlSession> {
         let mut stream = TcpStream::connect_timeout(&(address, 5432).into(), connect)?;
         stream.set_nodelay(true)?;
         stream.write_all(&framed(b"", format!("\0\x03\0\0user\0postgres\0{settings}\0").as_bytes()))?;
-        let mut session = Session { stream, input: Vec::new(), rows: Vec::new(), error: None };
+        let mut session = SqlSession { stream, input: Vec::new(), rows: Vec::new(), error: None };
         session.answer(greeting)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)?;
         Ok(session)
     }
@@ -49,7 +49,7 @@ impl Session {
     }
 
     /// Reads a response up to its commit. Returns `None` on timeout, after which it can be called again.
-    pub fn answer(&mut self, patience: Duration) -> Result<Option<Answer>> {
+    pub fn answer(&mut self, patience: Duration) -> Result<Option<QueryResult>> {
         self.stream.set_read_timeout(Some(patience))?;
         loop {
             while let Some((kind, body)) = self.message() {

@@ -1,13 +1,13 @@
 //! The fixture that Systole and Patroni share: two PostgreSQL nodes, a third host, and writing clients.
 
-use super::disk::Disk;
-use super::rows::{Rows, Way};
-use crate::pair::{Member, Pair};
+use super::disk::LoopDisk;
+use super::rows::{ClientTarget, Rows};
+use crate::pair::{TestNode, TestPair};
 use crate::witness::three;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::Instant;
-use systole_lab::{CARDS, Prober, Process, last_lines, require_program};
+use systole_lab::{HttpProber, LabProcess, NODE_ADDRESSES, last_lines, require_program};
 
 /// The indexes of the hosts.
 pub const ALPHA: usize = 0;
@@ -15,39 +15,39 @@ pub const BETA: usize = 1;
 pub const THIRD: usize = 2;
 
 /// The cluster manager under test.
-pub trait Keeper: Sync {
-    /// Sets up a cluster with the test table. Every line that an operator would write goes through [`Site::writes`] or
-    /// [`Site::types`].
-    fn set_up(&self, site: &mut Site);
+pub trait ClusterManager: Sync {
+    /// Sets up a cluster with the test table. Every line that an operator would write goes through [`DatabaseSite::writes`] or
+    /// [`DatabaseSite::types`].
+    fn set_up(&self, site: &mut DatabaseSite);
     /// Starts what that machine starts when it boots.
-    fn boot(&self, site: &mut Site, machine: usize);
+    fn boot(&self, site: &mut DatabaseSite, machine: usize);
     /// Whether the manager reports that it could survive the loss of either node.
-    fn is_whole(&self, site: &Site) -> bool;
+    fn is_whole(&self, site: &DatabaseSite) -> bool;
     /// Returns the switchover command.
     fn moves(&self, from: usize) -> String;
     /// Applies the manual's fix for a replica that does not recover. Returns whether there is one.
-    fn repair(&self, _: &Site) -> bool {
+    fn repair(&self, _: &DatabaseSite) -> bool {
         false
     }
-    fn ways(&self) -> Vec<Way>;
+    fn ways(&self) -> Vec<ClientTarget>;
 }
 
-pub struct Site {
+pub struct DatabaseSite {
     // Dropped in this order: clients, programs, machines, disks.
     rows: Option<Rows>,
-    programs: Vec<(usize, Process)>,
-    third: Member,
-    pub pair: Pair,
-    disks: [Disk; 3],
+    programs: Vec<(usize, LabProcess)>,
+    third: TestNode,
+    pub pair: TestPair,
+    disks: [LoopDisk; 3],
     /// A folder that both nodes mount.
-    pub shared: Option<Disk>,
-    pub keeper: &'static dyn Keeper,
+    pub shared: Option<LoopDisk>,
+    pub keeper: &'static dyn ClusterManager,
     /// The lines that the operator wrote or typed. Identical lines on several hosts count once.
     pub lines: BTreeSet<String>,
 }
 
-pub fn card(machine: usize) -> Ipv4Addr {
-    [CARDS[0], CARDS[1], crate::witness::THIRD][machine].parse().unwrap()
+pub fn node_address(machine: usize) -> Ipv4Addr {
+    [NODE_ADDRESSES[0], NODE_ADDRESSES[1], crate::witness::THIRD][machine].parse().unwrap()
 }
 
 /// The newest version of PostgreSQL that is installed.
@@ -56,15 +56,16 @@ pub fn version() -> u32 {
     installed.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).max().unwrap()
 }
 
-impl Site {
+impl DatabaseSite {
     /// Creates a healthy cluster with writing clients.
-    pub fn new(keeper: &'static dyn Keeper) -> Site {
+    pub fn new(keeper: &'static dyn ClusterManager) -> DatabaseSite {
         require_program("pg_createcluster");
-        Disk::require();
+        LoopDisk::require();
         let (mut pair, third) = three("", "");
-        pair.prober = Prober::default();
-        let (disks, lines) = (std::array::from_fn(|_| Disk::new("/var/lib")), BTreeSet::new());
-        let mut site = Site { rows: None, programs: Vec::new(), third, pair, disks, shared: None, keeper, lines };
+        pair.prober = HttpProber::default();
+        let (disks, lines) = (std::array::from_fn(|_| LoopDisk::new("/var/lib")), BTreeSet::new());
+        let mut site =
+            DatabaseSite { rows: None, programs: Vec::new(), third, pair, disks, shared: None, keeper, lines };
         for machine in [ALPHA, BETA, THIRD] {
             site.disks[machine].mount(site.at(machine));
             site.at(machine).sh("rm /etc/ha.d/*; mkdir /var/lib/heartbeat; install -d -o postgres /var/lib/postgresql");
@@ -75,15 +76,15 @@ impl Site {
         site
     }
 
-    pub fn at(&self, machine: usize) -> &Member {
+    pub fn at(&self, machine: usize) -> &TestNode {
         [&self.pair.alpha, &self.pair.beta, &self.third][machine]
     }
 
-    pub fn at_mut(&mut self, machine: usize) -> &mut Member {
+    pub fn at_mut(&mut self, machine: usize) -> &mut TestNode {
         self.with_disk(machine).0
     }
 
-    fn with_disk(&mut self, machine: usize) -> (&mut Member, &Disk) {
+    fn with_disk(&mut self, machine: usize) -> (&mut TestNode, &LoopDisk) {
         let [alpha, beta] = self.pair.both_mut();
         ([alpha, beta, &mut self.third].into_iter().nth(machine).unwrap(), &self.disks[machine])
     }
@@ -131,7 +132,7 @@ impl Site {
     pub fn writer(&self) -> usize {
         let confirmed = self.rows().confirmed();
         let mut machines =
-            confirmed.iter().rev().map(|row| [ALPHA, BETA].into_iter().find(|at| card(*at) == row.way.address));
+            confirmed.iter().rev().map(|row| [ALPHA, BETA].into_iter().find(|at| node_address(*at) == row.way.address));
         machines.find_map(|machine| machine).unwrap_or(ALPHA)
     }
 

@@ -1,8 +1,8 @@
 //! PostgreSQL under Systole, set up as in docs/postgresql.md.
 
-use super::disk::Disk;
-use super::rows::{TABLE, Way};
-use super::site::{ALPHA, BETA, Keeper, Site, THIRD, card, version};
+use super::disk::LoopDisk;
+use super::rows::{ClientTarget, TABLE};
+use super::site::{ALPHA, BETA, ClusterManager, DatabaseSite, THIRD, node_address, version};
 use crate::asked;
 use crate::pair::{ADDRESS, write};
 use serde_json::Value;
@@ -16,23 +16,23 @@ pub enum Systole {
     /// A directory that both nodes mount, which network faults do not affect.
     Mounted,
     /// Like `Mounted`, but PostgreSQL's status is polled only once an hour.
-    Seldom,
+    HourlyMonitor,
     /// A directory on the third host, reached over SSH.
     Nas,
 }
 
 /// Returns the node's replica status, or null if its daemon does not respond.
-pub fn copy(site: &Site, machine: usize) -> Value {
+pub fn copy(site: &DatabaseSite, machine: usize) -> Value {
     asked::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
 
 /// Runs as the user postgres on that machine.
-pub fn psql(site: &Site, machine: usize, sql: &str) -> String {
+pub fn psql(site: &DatabaseSite, machine: usize, sql: &str) -> String {
     site.at(machine).sh(&format!("setpriv --reuid=postgres psql -XAtq -c '{sql}'")).trim().to_owned()
 }
 
 /// Imitates the package installation, and grants the clients access.
-fn install(site: &Site, machine: usize) {
+fn install(site: &DatabaseSite, machine: usize) {
     let (member, version) = (site.at(machine), version());
     let defaults = "/etc/postgresql-common/createcluster.conf";
     write(&member.node, defaults, &std::fs::read_to_string(defaults).unwrap(), 0o644);
@@ -45,7 +45,7 @@ fn install(site: &Site, machine: usize) {
 }
 
 /// Creates the user ha on the third host, with SSH access for root of both nodes.
-fn open_nas(site: &Site) {
+fn open_nas(site: &DatabaseSite) {
     let nas = site.at(THIRD);
     write(&nas.node, "/etc/sshd_config", "HostKey /etc/host_key\nUsePAM no\n", 0o644);
     nas.sh("echo 'ha:*:4000:4000::/var/lib/ha:/bin/sh' >>/etc/passwd; ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
@@ -55,12 +55,12 @@ fn open_nas(site: &Site) {
     }
 }
 
-impl Keeper for Systole {
-    fn set_up(&self, site: &mut Site) {
+impl ClusterManager for Systole {
+    fn set_up(&self, site: &mut DatabaseSite) {
         let witness = match self {
             Systole::Unwitnessed => String::new(),
-            Systole::Mounted | Systole::Seldom => {
-                let shared = site.shared.insert(Disk::new("/nas"));
+            Systole::Mounted | Systole::HourlyMonitor => {
+                let shared = site.shared.insert(LoopDisk::new("/nas"));
                 site.pair.both().into_iter().for_each(|member| shared.mount(member));
                 "#@ witness dir:/nas/ha\n".to_owned()
             }
@@ -68,15 +68,15 @@ impl Keeper for Systole {
                 open_nas(site);
                 self.boot(site, THIRD);
                 site.wait("sshd", || site.at(THIRD).sh("ss -Hltn").contains(":22 "));
-                format!("#@ witness ssh:ha@{}/shop\n", card(THIRD))
+                format!("#@ witness ssh:ha@{}/shop\n", node_address(THIRD))
             }
         };
-        let (alpha, beta) = (card(ALPHA), card(BETA));
+        let (alpha, beta) = (node_address(ALPHA), node_address(BETA));
         // Only the benchmark needs the default timers. With them a busy machine reads the witness store too late and loses the quorum.
         let timers = if *self == Systole::Nas { "#@ profile default" } else { "keepalive 500ms\ndeadtime 8" };
         let ha_cf =
             format!("{timers}\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}");
-        let seldom = if *self == Systole::Seldom { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
+        let seldom = if *self == Systole::HourlyMonitor { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
         for machine in [ALPHA, BETA] {
             install(site, machine);
             site.writes(machine, "ha.cf", &ha_cf);
@@ -99,7 +99,7 @@ impl Keeper for Systole {
         site.pair.both_mut().into_iter().for_each(|member| member.start());
     }
 
-    fn boot(&self, site: &mut Site, machine: usize) {
+    fn boot(&self, site: &mut DatabaseSite, machine: usize) {
         if machine == THIRD {
             return site.spawn(THIRD, "sshd", "mkdir /run/sshd; exec /usr/sbin/sshd -De -f /etc/sshd_config");
         }
@@ -109,7 +109,7 @@ impl Keeper for Systole {
         site.at_mut(machine).start();
     }
 
-    fn is_whole(&self, site: &Site) -> bool {
+    fn is_whole(&self, site: &DatabaseSite) -> bool {
         site.pair.both().into_iter().map(|member| asked::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
             // Without a witness, the primary keeps the write grant.
@@ -122,7 +122,9 @@ impl Keeper for Systole {
         "systole standby".to_owned()
     }
 
-    fn ways(&self) -> Vec<Way> {
-        [ADDRESS, card(ALPHA), card(BETA)].map(|address| Way { address, timed: address == ADDRESS }).into()
+    fn ways(&self) -> Vec<ClientTarget> {
+        [ADDRESS, node_address(ALPHA), node_address(BETA)]
+            .map(|address| ClientTarget { address, timed: address == ADDRESS })
+            .into()
     }
 }

@@ -1,11 +1,11 @@
 //! A standby that could not take over, or that runs a service of the group, is not ready.
 
 use super::{degraded, started};
-use crate::pair::{HARESOURCES, Pair, patient_pair};
+use crate::pair::{HARESOURCES, TestPair, patient_pair};
 use std::time::Duration;
 
 #[track_caller]
-fn beta_is_unready(pair: &Pair, words: &str) {
+fn beta_is_unready(pair: &TestPair, words: &str) {
     let status = degraded(pair, &pair.beta, words);
     assert!(status.contains("not ready here") && !status.contains("ready to run here"), "{status}");
     let why = pair.beta.systole(&["why"]).out;

@@ -1,28 +1,28 @@
 //! Verifies the table in docs/security.md on a pair with encrypted heartbeats.
 
 use super::{SECRET, SHORT, frames, sealed, steady};
-use crate::hostile::calm::Calm;
+use crate::hostile::calm::QuietPeriod;
 use crate::hostile::frames::{crc, next, read, sha1, signed};
-use crate::hostile::replayed::{cut_and_forget, while_said_again};
+use crate::hostile::replayed::{cut_and_forget, while_replaying};
 use crate::pair::{HARESOURCES, pair, write};
 use std::time::{Duration, Instant};
-use systole_core::{Body, Message};
-use systole_lab::Stranger;
-use systole_wire::{Keys, Method, Session, Stamp};
+use systole_core::{Message, MessageBody};
+use systole_lab::RogueHost;
+use systole_wire::{DigestMethod, KeyRing, MessageStamp, WireSession};
 
-fn key(secret: &str) -> Keys {
-    Keys::new(1, [(1, Method::Sealed, secret.into())]).unwrap()
+fn key(secret: &str) -> KeyRing {
+    KeyRing::new(1, [(1, DigestMethod::Sealed, secret.into())]).unwrap()
 }
 
 /// Returns a node's newest full heartbeat, decrypted.
-fn whole(stranger: &Stranger, node: &str, from: Instant) -> Message {
+fn whole(stranger: &RogueHost, node: &str, from: Instant) -> Message {
     let mut all = frames(stranger, node, from).into_iter().rev().filter_map(|bytes| read(&bytes, &key(SECRET)));
-    all.find(|message| matches!(message.body, Body::Status { .. })).unwrap()
+    all.find(|message| matches!(message.body, MessageBody::Status { .. })).unwrap()
 }
 
 fn forged(message: &Message, secret: &str) -> Vec<u8> {
-    let stamp = Stamp { sent_at_s: 1, load: String::new(), ttl: 3 };
-    Session::new(key(secret), &message.from, &[], 0xbad).write(message, &stamp, None, false).unwrap().datagram
+    let stamp = MessageStamp { sent_at_s: 1, load: String::new(), ttl: 3 };
+    WireSession::new(key(secret), &message.from, &[], 0xbad).write(message, &stamp, None, false).unwrap().datagram
 }
 
 #[test]
@@ -50,10 +50,10 @@ fn a_listener_reads_nothing_and_decode_with_the_key_does() {
 fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     let from = Instant::now();
     let (pair, stranger) = sealed(pair("off", HARESOURCES), "2 sha1 a-secret-of-the-test\n3 crc\n");
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     let mut bad = Vec::new();
     for node in ["alpha", "beta"] {
-        let goodbye = next(&whole(&stranger, node, from), 100, Body::ShutDone);
+        let goodbye = next(&whole(&stranger, node, from), 100, MessageBody::ShutDone);
         bad.extend([sha1(1), sha1(2), crc(3)].map(|keys| signed(&goodbye, &[], &keys)));
         bad.push(forged(&goodbye, "a guess"));
         let genuine = frames(&stranger, node, from).pop().unwrap();
@@ -64,7 +64,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
     // For longer than deadtime: a link that was drowned would be declared dead.
     let flood = Instant::now();
     pair.wait("15 beats during the flood", |_| {
-        bad.iter().try_for_each(|bytes| stranger.shout(bytes))?;
+        bad.iter().try_for_each(|bytes| stranger.broadcast(bytes))?;
         Ok(frames(&stranger, "beta", flood).len() >= 15)
     });
     calm.holds(&pair, "alpha", "frames without the key");
@@ -80,7 +80,7 @@ fn changed_forged_and_open_frames_and_a_flood_of_them_move_nothing() {
 
     // Even with the right key, a single frame moves nothing.
     let genuine = whole(&stranger, "alpha", from);
-    stranger.shout(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
+    stranger.broadcast(&forged(&next(&genuine, u64::MAX / 2, genuine.body.clone()), SECRET)).unwrap();
     steady(&pair, &stranger, 12);
     calm.holds(&pair, "alpha", "a frame from far ahead");
 }
@@ -96,10 +96,11 @@ fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
     pair.both_active();
     pair.settled("alpha");
     let recording = frames(&stranger, "alpha", from);
-    let goodbye = |bytes: &Vec<u8>| read(bytes, &key(SECRET)).is_some_and(|message| message.body == Body::ShutDone);
+    let goodbye =
+        |bytes: &Vec<u8>| read(bytes, &key(SECRET)).is_some_and(|message| message.body == MessageBody::ShutDone);
     assert!(recording.iter().any(goodbye));
-    let (calm, pause) = (Calm::from_now(&pair), Duration::from_millis(10));
-    while_said_again(&stranger, &recording, pause, || {
+    let (calm, pause) = (QuietPeriod::from_now(&pair), Duration::from_millis(10));
+    while_replaying(&stranger, &recording, pause, || {
         pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
         calm.holds(&pair, "alpha", "a recording");
         // The standby reboots and loses the active node's last sequence number.
@@ -147,12 +148,12 @@ fn a_node_that_is_behind_its_own_heartbeats_stops_using_its_nonces() {
     let session = || frames(&stranger, "alpha", from).pop().unwrap()[5..13].to_vec();
     let (before, generation, mut ahead) =
         (session(), pair.alpha.live_status().generation, whole(&stranger, "beta", from));
-    let Body::Status { beat: Some(beat), .. } = &mut ahead.body else { panic!("{ahead:?}") };
-    std::sync::Arc::make_mut(beat).hears[0].sequence.0 += 10_000;
+    let MessageBody::Status { beat: Some(beat), .. } = &mut ahead.body else { panic!("{ahead:?}") };
+    std::sync::Arc::make_mut(beat).acks[0].sequence.0 += 10_000;
     pair.wait("alpha to notice", |pair| {
         // The first number that beta has not used yet counts.
         ahead = next(&ahead, 2, ahead.body.clone());
-        stranger.say(crate::hostile::frames::address("alpha"), &forged(&ahead, SECRET))?;
+        stranger.send_to(crate::hostile::frames::address("alpha"), &forged(&ahead, SECRET))?;
         Ok(pair.alpha.status().generation > generation)
     });
     steady(&pair, &stranger, 3);

@@ -1,16 +1,16 @@
 //! `systole keygen` and `systole keys rotate` on a serving pair.
 
-use crate::hostile::calm::Calm;
-use crate::pair::{HARESOURCES, Member, Pair, pair, pair_with};
+use crate::hostile::calm::QuietPeriod;
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair, pair_with};
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
-fn authkeys(member: &Member) -> String {
+fn authkeys(member: &TestNode) -> String {
     std::fs::read_to_string(member.node.disk("/etc/ha.d/authkeys")).unwrap()
 }
 
 /// Runs a whole rotation, piping the key line from alpha to beta as ssh would.
-fn rotate(pair: &Pair, options: &str) {
+fn rotate(pair: &TestPair, options: &str) {
     let handed = pair.alpha.node.disk("/var/line");
     std::fs::remove_file(&handed).ok();
     let mut first =
@@ -26,7 +26,7 @@ fn rotate(pair: &Pair, options: &str) {
     }
 }
 
-fn with_crc(mut pair: Pair) -> Pair {
+fn with_crc(mut pair: TestPair) -> TestPair {
     pair.write("authkeys", "# ours\nauth 1\n1 crc\n", 0o600);
     pair.up();
     pair.wait("the keys of both", |pair| {
@@ -35,7 +35,7 @@ fn with_crc(mut pair: Pair) -> Pair {
     pair
 }
 
-fn nothing_was_lost(pair: &Pair, calm: &Calm) {
+fn nothing_was_lost(pair: &TestPair, calm: &QuietPeriod) {
     calm.holds(pair, "alpha", "changes of the key");
     assert!(!calm.lines(pair).iter().any(|line| line.contains("frame(s) refused")), "{}", pair.logs());
     for (member, other) in pair.both().into_iter().zip([1, 0]) {
@@ -47,7 +47,7 @@ fn nothing_was_lost(pair: &Pair, calm: &Calm) {
 fn a_pair_goes_from_crc_to_sealed_keys_and_back_and_loses_no_beat() {
     let pair = with_crc(pair("off", HARESOURCES));
     assert!(pair.alpha.systole(&["check"]).out.contains("heartbeats are not encrypted"));
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     for (options, method) in [("", "sealed"), ("", "sealed"), ("--method sha1", "sha1"), ("--method CRC", "crc")] {
         rotate(&pair, options);
         assert_eq!(pair.beta.shown()["protection"]["signs"]["method"], method);
@@ -107,10 +107,10 @@ fn keygen_writes_a_file_that_check_takes_and_overwrites_none() {
 #[test]
 #[ignore = "make soak"]
 fn a_thousand_changes_of_the_key_lose_no_beat() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let files = "keepalive 20ms\nwarntime 1\ndeadtime 2\ninitdead 4\nbcast eth0\nauto_failback off\nnode alpha beta\n";
     let pair = with_crc(pair_with(files));
-    let calm = Calm::from_now(&pair);
+    let calm = QuietPeriod::from_now(&pair);
     (0..1000).for_each(|_| rotate(&pair, ""));
     nothing_was_lost(&pair, &calm);
     calm.no_heartbeat_was_late(&pair);

@@ -1,8 +1,8 @@
 //! Runs many random stalls on several independent pairs, and prints a summary table.
 
-use super::plan::{Dice, Plan};
-use super::stop::{Seen, stop};
-use crate::pair::{HARESOURCES, Pair, one_of_many};
+use super::plan::{Dice, StallPlan};
+use super::stop::{StallResult, stop};
+use crate::pair::{HARESOURCES, TestPair, one_of_many};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, PoisonError};
@@ -18,7 +18,7 @@ const SLOW: Duration = Duration::from_millis(2700);
 
 /// The parameters of a run: `count` stalls from number `first` on, each determined by `seed` and its number.
 #[derive(Debug, Clone, Copy)]
-pub struct Order {
+pub struct StallRun {
     pub seed: u64,
     pub first: u32,
     pub count: u32,
@@ -28,10 +28,10 @@ pub struct Order {
 }
 
 #[derive(Debug, Default)]
-struct Tally {
+struct StallTally {
     given: u32,
     done: u32,
-    kinds: BTreeMap<&'static str, Kind>,
+    kinds: BTreeMap<&'static str, StallStatistics>,
     failed: Vec<String>,
     /// The worst wake-up delay of an idle thread, which shows how much the test machine itself stalled.
     late: Duration,
@@ -39,7 +39,7 @@ struct Tally {
 }
 
 #[derive(Debug, Default)]
-struct Kind {
+struct StallStatistics {
     stops: u32,
     moves: u32,
     dark: Duration,
@@ -48,12 +48,12 @@ struct Kind {
 }
 
 /// A further check of each stop's figures.
-type Check<'a> = &'a (dyn Fn(&Plan, &Seen) -> anyhow::Result<()> + Sync);
+type StallCheck<'a> = &'a (dyn Fn(&StallPlan, &StallResult) -> anyhow::Result<()> + Sync);
 
 /// Runs all stalls, and panics with the numbers of those that failed.
-pub fn stops(order: Order, check: Check<'_>) {
+pub fn stops(order: StallRun, check: StallCheck<'_>) {
     println!("{order:?}");
-    let (tally, begin) = (Mutex::new(Tally::default()), Instant::now());
+    let (tally, begin) = (Mutex::new(StallTally::default()), Instant::now());
     std::thread::scope(|scope| {
         let work = || works(&order, check, &tally, begin);
         let workers: Vec<_> = (0..order.pairs).map(|_| scope.spawn(work)).collect();
@@ -68,10 +68,10 @@ pub fn stops(order: Order, check: Check<'_>) {
 }
 
 /// Runs stalls on one pair, replacing it after each failure.
-fn works(order: &Order, check: Check<'_>, tally: &Mutex<Tally>, begin: Instant) {
-    let mut pair: Option<Pair> = None;
+fn works(order: &StallRun, check: StallCheck<'_>, tally: &Mutex<StallTally>, begin: Instant) {
+    let mut pair: Option<TestPair> = None;
     while let Some(number) = next(order, tally) {
-        let plan = Plan::roll(&mut Dice::new(order.seed, number));
+        let plan = StallPlan::roll(&mut Dice::new(order.seed, number));
         let result = catch_unwind(AssertUnwindSafe(|| {
             let pair = pair.get_or_insert_with(|| fresh(order.deadtime));
             let seen = stop(pair, &plan, order.deadtime);
@@ -103,14 +103,14 @@ fn works(order: &Order, check: Check<'_>, tally: &Mutex<Tally>, begin: Instant) 
     }
 }
 
-fn fresh(deadtime: Duration) -> Pair {
+fn fresh(deadtime: Duration) -> TestPair {
     let mut pair = super::known(one_of_many("off", HARESOURCES, PAGES), deadtime);
     pair.record(true);
     pair.up();
     pair
 }
 
-fn next(order: &Order, tally: &Mutex<Tally>) -> Option<u32> {
+fn next(order: &StallRun, tally: &Mutex<StallTally>) -> Option<u32> {
     let mut tally = tally.lock().unwrap();
     if tally.given == order.count || tally.failed.len() >= FAILURES_MAX {
         return None;
@@ -120,7 +120,7 @@ fn next(order: &Order, tally: &Mutex<Tally>) -> Option<u32> {
 }
 
 /// Where STALLS_KEEP names a directory, what the machines of a failure or a long outage have written is copied there.
-fn keep(pair: Option<&Pair>, number: u32) {
+fn keep(pair: Option<&TestPair>, number: u32) {
     if let (Some(pair), Some(directory)) = (pair, std::env::var_os("STALLS_KEEP")) {
         let to = std::path::Path::new(&directory).join(format!("stop-{number}"));
         std::fs::create_dir_all(&to).unwrap();
@@ -133,7 +133,7 @@ fn keep(pair: Option<&Pair>, number: u32) {
 }
 
 /// Sleeps 10 ms at a time, and notes the most by which that was too long.
-fn lateness(tally: &Mutex<Tally>) {
+fn lateness(tally: &Mutex<StallTally>) {
     loop {
         let before = Instant::now();
         std::thread::sleep(Duration::from_millis(10));
@@ -146,8 +146,8 @@ fn lateness(tally: &Mutex<Tally>) {
     }
 }
 
-impl Tally {
-    fn add(&mut self, plan: &Plan, seen: &Seen) {
+impl StallTally {
+    fn add(&mut self, plan: &StallPlan, seen: &StallResult) {
         let kind = self.kinds.entry(plan.kind()).or_default();
         kind.stops += 1;
         kind.moves += u32::from(seen.moved);
@@ -157,7 +157,7 @@ impl Tally {
     }
 }
 
-fn print(tally: &Tally, took: Duration) {
+fn print(tally: &StallTally, took: Duration) {
     println!("| stalled | stalls | moves | split brain | longest outage | avoidable part | recovered within |");
     println!("| --- | --- | --- | --- | --- | --- | --- |");
     for (name, kind) in &tally.kinds {

@@ -38,13 +38,13 @@ impl Dice {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Who {
+pub enum StalledNode {
     Owner,
     Standby,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum StalledProcess {
     Heart,
     Hands,
     Both,
@@ -53,24 +53,31 @@ pub enum Part {
 /// From `begin` to `end` after the start, these processes of one node stand still.
 #[derive(Debug, Clone, Copy)]
 pub struct Standstill {
-    pub who: Who,
-    pub part: Part,
+    pub who: StalledNode,
+    pub part: StalledProcess,
     pub begin: Duration,
     pub end: Duration,
 }
 
 /// One node, or both: at once, or one some time after the other.
 #[derive(Debug)]
-pub struct Plan(pub Vec<Standstill>);
+pub struct StallPlan(pub Vec<Standstill>);
 
-impl Plan {
-    pub fn roll(dice: &mut Dice) -> Plan {
-        let whom: &[Who] = [&[Who::Owner][..], &[Who::Standby], &[Who::Owner, Who::Standby]]
-            [usize::try_from(dice.next() % 3).unwrap()];
+impl StallPlan {
+    pub fn roll(dice: &mut Dice) -> StallPlan {
+        let whom: &[StalledNode] =
+            [&[StalledNode::Owner][..], &[StalledNode::Standby], &[StalledNode::Owner, StalledNode::Standby]]
+                [usize::try_from(dice.next() % 3).unwrap()];
         let mut stops: Vec<Standstill> = whom
             .iter()
             .map(|who| {
-                let part = [Part::Heart, Part::Both, Part::Heart, Part::Both, Part::Hands];
+                let part = [
+                    StalledProcess::Heart,
+                    StalledProcess::Both,
+                    StalledProcess::Heart,
+                    StalledProcess::Both,
+                    StalledProcess::Hands,
+                ];
                 let part = part[usize::try_from(dice.next() % 5).unwrap()];
                 Standstill { who: *who, part, begin: Duration::ZERO, end: dice.span() }
             })
@@ -82,13 +89,13 @@ impl Plan {
                 second.end += second.begin;
             }
         }
-        Plan(stops)
+        StallPlan(stops)
     }
 
     /// Which kind it is, for the table.
     pub fn kind(&self) -> &'static str {
         match &self.0[..] {
-            [one] if one.who == Who::Owner => "the owner",
+            [one] if one.who == StalledNode::Owner => "the owner",
             [_] => "the standby",
             [one, other] if one.begin == other.begin => "both at once",
             _ => "one, then the other",
@@ -104,19 +111,19 @@ impl Plan {
 
     /// Returns how long the active node's heart process is frozen.
     pub fn owners_heart(&self) -> Duration {
-        let heart = self.0.iter().find(|stop| stop.who == Who::Owner && stop.part != Part::Hands);
+        let heart = self.0.iter().find(|stop| stop.who == StalledNode::Owner && stop.part != StalledProcess::Hands);
         heart.map_or(Duration::ZERO, |stop| stop.end - stop.begin)
     }
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for StallPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, stop) in self.0.iter().enumerate() {
-            let who = if stop.who == Who::Owner { "owner" } else { "standby" };
+            let who = if stop.who == StalledNode::Owner { "owner" } else { "standby" };
             let part = match stop.part {
-                Part::Heart => "heart",
-                Part::Hands => "hands",
-                Part::Both => "heart and hands",
+                StalledProcess::Heart => "heart",
+                StalledProcess::Hands => "hands",
+                StalledProcess::Both => "heart and hands",
             };
             let (begin, end) = (stop.begin.as_secs_f64(), stop.end.as_secs_f64());
             write!(f, "{}{who}'s {part} {begin:.1} to {end:.1} s", if number == 0 { "" } else { ", " })?;

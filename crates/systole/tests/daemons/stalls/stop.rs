@@ -1,7 +1,7 @@
 //! Applies one random stall to a pair and checks the result.
 
-use super::plan::{Part, Plan, Who};
-use crate::pair::{Member, Pair};
+use super::plan::{StallPlan, StalledNode, StalledProcess};
+use crate::pair::{TestNode, TestPair};
 use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ const LEEWAY: Duration = Duration::from_secs(5);
 
 /// The measurements of one stall.
 #[derive(Debug)]
-pub struct Seen {
+pub struct StallResult {
     pub moved: bool,
     /// The length of each outage.
     pub dark: Vec<Duration>,
@@ -24,9 +24,9 @@ pub struct Seen {
     pub rest: Duration,
 }
 
-impl Seen {
+impl StallResult {
     /// The limits on outages. They hold on a machine that has nothing else to do.
-    pub fn check_limits(&self, plan: &Plan, deadtime: Duration) -> anyhow::Result<()> {
+    pub fn check_limits(&self, plan: &StallPlan, deadtime: Duration) -> anyhow::Result<()> {
         anyhow::ensure!(self.ours < deadtime + LEEWAY, "no page for {:?}", self.dark);
         anyhow::ensure!(self.dark.len() <= plan.0.len(), "lost more than once: {:?}", self.dark);
         Ok(())
@@ -34,7 +34,7 @@ impl Seen {
 }
 
 /// Applies the stall to a stable pair, and waits until it is stable again.
-pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
+pub fn stop(pair: &mut TestPair, plan: &StallPlan, deadtime: Duration) -> StallResult {
     let owner = at_rest(pair);
     let from = Instant::now();
     let done = stand_still(pair, plan, &owner, from);
@@ -49,7 +49,7 @@ pub fn stop(pair: &mut Pair, plan: &Plan, deadtime: Duration) -> Seen {
     let ours = dark.iter().max().copied().unwrap_or_default().saturating_sub(plan.nobody());
     let moves = pair.moves(&owner, from);
     assert!(moves.len() <= plan.0.len(), "more moves than stops: {moves:?}\n{}", pair.logs());
-    Seen { moved: owner != after, dark, ours, rest: until - done }
+    StallResult { moved: owner != after, dark, ours, rest: until - done }
 }
 
 /// Returns the longest stall that cannot expire the address. Its lease is deadtime minus 1.3 s, in whole seconds, and
@@ -60,7 +60,7 @@ fn harmless(deadtime: Duration) -> Duration {
 }
 
 /// Waits until one node serves and both see each other, and returns the active node.
-fn at_rest(pair: &Pair) -> String {
+fn at_rest(pair: &TestPair) -> String {
     let (from, mut who) = (Instant::now(), String::new());
     pair.wait("one that serves, and both nodes active", |pair| {
         let holders = pair.holders.now()?;
@@ -73,7 +73,7 @@ fn at_rest(pair: &Pair) -> String {
 }
 
 /// Freezes and resumes the processes as planned, and returns the end time.
-fn stand_still(pair: &mut Pair, plan: &Plan, owner: &str, from: Instant) -> Instant {
+fn stand_still(pair: &mut TestPair, plan: &StallPlan, owner: &str, from: Instant) -> Instant {
     let mut events: Vec<(Duration, usize, Signal)> = Vec::new();
     for (index, stop) in plan.0.iter().enumerate() {
         events.extend([(stop.begin, index, Signal::STOP), (stop.end, index, Signal::CONT)]);
@@ -83,7 +83,7 @@ fn stand_still(pair: &mut Pair, plan: &Plan, owner: &str, from: Instant) -> Inst
     for (at, index, signal) in events {
         std::thread::sleep((from + at).saturating_duration_since(Instant::now()));
         if signal == Signal::STOP {
-            let is_owner = plan.0[index].who == Who::Owner;
+            let is_owner = plan.0[index].who == StalledNode::Owner;
             let member = if is_owner == (owner == "alpha") { &mut pair.alpha } else { &mut pair.beta };
             stopped[index] = processes(member, plan.0[index].part);
         }
@@ -95,9 +95,9 @@ fn stand_still(pair: &mut Pair, plan: &Plan, owner: &str, from: Instant) -> Inst
     Instant::now()
 }
 
-fn processes(member: &mut Member, part: Part) -> Vec<OwnedFd> {
-    let hands = if part == Part::Heart { Vec::new() } else { member.hands() };
-    let heart = (part != Part::Hands).then(|| member.daemon().pid());
+fn processes(member: &mut TestNode, part: StalledProcess) -> Vec<OwnedFd> {
+    let hands = if part == StalledProcess::Heart { Vec::new() } else { member.hands() };
+    let heart = (part != StalledProcess::Hands).then(|| member.daemon().pid());
     let all = hands.into_iter().chain(heart);
     let open = |pid: u32| pidfd_open(Pid::from_raw(i32::try_from(pid).unwrap()).unwrap(), PidfdFlags::empty());
     // Hands may have ended since it was found.
@@ -105,7 +105,7 @@ fn processes(member: &mut Member, part: Part) -> Vec<OwnedFd> {
 }
 
 /// The times without a page between the two moments, as the client saw it.
-fn dark(pair: &Pair, from: Instant, until: Instant) -> Vec<Duration> {
+fn dark(pair: &TestPair, from: Instant, until: Instant) -> Vec<Duration> {
     let good: Vec<Instant> = pair.prober.look(|seen| {
         let recent = seen.answers.iter().rev().take_while(|answer| answer.done > from);
         recent.filter(|answer| answer.who.is_some() && answer.done <= until).map(|answer| answer.done).collect()

@@ -1,6 +1,6 @@
 //! Measures a daemon's memory, descriptors, threads and state files, to detect leaks in long runs.
 
-use crate::pair::Member;
+use crate::pair::TestNode;
 use std::path::Path;
 
 /// The tolerated memory growth. It covers the allocator's late page use, but not a small leak every second.
@@ -19,7 +19,7 @@ pub struct Usage {
 }
 
 impl Usage {
-    pub fn of(member: &Member) -> Usage {
+    pub fn of(member: &TestNode) -> Usage {
         let is_ours = |line: &str| line.starts_with("systoled") || line.ends_with(" hands");
         let ours = member.node.processes().unwrap().into_iter().filter(|p| !p.zombie && is_ours(&p.line));
         let places: Vec<_> = ours.map(|process| Path::new("/proc").join(process.pid.to_string())).collect();

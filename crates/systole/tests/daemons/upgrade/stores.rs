@@ -1,14 +1,14 @@
 //! A witness directory behind SSH that a released version has set up and used, through the upgrade of both nodes.
 
 use super::{TODAY, WITHOUT_WITNESS, install, released, upgrade};
-use crate::pair::Pair;
+use crate::pair::TestPair;
 use crate::witness::folders::nas;
 use crate::witness::readiness::wait_until_verified;
-use crate::witness::{STORE_TIMES, THIRD, no_split_makes_two_owners, says, shows, three};
-use systole_lab::Side;
+use crate::witness::{STORE_TIMES, THIRD, assert_no_split_brain, says, shows, three};
+use systole_lab::PairSide;
 
 /// Its services stay where they are.
-fn upgrade_node(pair: &mut Pair, side: Side) {
+fn upgrade_node(pair: &mut TestPair, side: PairSide) {
     pair.when_ready(pair.at(side), &["restart"]);
     pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
     upgrade(pair.at_mut(side), TODAY);
@@ -16,7 +16,7 @@ fn upgrade_node(pair: &mut Pair, side: Side) {
     wait_until_verified(pair);
 }
 
-fn upgrade_both(first: Side) {
+fn upgrade_both(first: PairSide) {
     let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
     for member in pair.both() {
@@ -32,7 +32,7 @@ fn upgrade_both(first: Side) {
     let unverified =
         format!("both nodes use the same witness store, because {} runs an earlier version", first.other().name());
     shows(&pair, pair.at(first), 0, &unverified);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
 
     upgrade_node(&mut pair, first.other());
     pair.wait_until_healthy(pair.at(first));
@@ -49,11 +49,11 @@ fn upgrade_both(first: Side) {
 #[test]
 #[ignore = "make upgrade"]
 fn a_directory_and_its_keys_keep_working_when_the_standby_is_upgraded_first() {
-    upgrade_both(Side::Beta);
+    upgrade_both(PairSide::Beta);
 }
 
 #[test]
 #[ignore = "make upgrade"]
 fn a_directory_and_its_keys_keep_working_when_the_active_node_is_upgraded_first() {
-    upgrade_both(Side::Alpha);
+    upgrade_both(PairSide::Alpha);
 }

@@ -1,20 +1,20 @@
 //! The alarms "down", "cannot see" and "split brain" in `status` and in notifications.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, folders, output, says, shows, split, three, voices};
-use crate::pair::{HARESOURCES, Member, Pair};
-use crate::told::{collect_notices, notices};
+use super::{STORE_TIMES, THIRD, TIMES, folders, output, quorum_status, says, shows, split, three};
+use crate::pair::{HARESOURCES, TestNode, TestPair};
+use crate::told::{collect_notifications, notifications};
 
 /// A pair with these lines in ha.cf that collects its notifications. Its group is called shop, and alpha serves it.
-fn shop(lines: &str) -> (Pair, Member) {
+fn shop(lines: &str) -> (TestPair, TestNode) {
     let (mut pair, pi) = three(TIMES, lines);
     pair.write("haresources", &format!("{HARESOURCES}#@ name=shop\n"), 0o644);
-    collect_notices(&mut pair);
+    collect_notifications(&mut pair);
     pair.up();
     (pair, pi)
 }
 
-fn shop_with_witness() -> (Pair, Member) {
+fn shop_with_witness() -> (TestPair, TestNode) {
     let (pair, mut pi) = shop(&format!("#@ witness pi {THIRD}"));
     pi.start();
     wait_until_verified(&pair);
@@ -22,8 +22,8 @@ fn shop_with_witness() -> (Pair, Member) {
 }
 
 /// Waits for the first notification of either node that contains `text`.
-fn notification(pair: &Pair, text: &str) -> String {
-    let find = || pair.both().into_iter().flat_map(notices).find(|notification| notification.contains(text));
+fn notification(pair: &TestPair, text: &str) -> String {
+    let find = || pair.both().into_iter().flat_map(notifications).find(|notification| notification.contains(text));
     pair.until(&format!("a notification with {text:?}"), |_| Ok(find())).unwrap()
 }
 
@@ -75,7 +75,7 @@ fn a_healthy_node_that_misses_one_of_two_peers_blames_the_network() {
     pi.start();
     pair.up();
     wait_until_verified(&pair);
-    pair.wait("the third node to count", |_| Ok(voices(&pi)["rule"] == "majority"));
+    pair.wait("the third node to count", |_| Ok(quorum_status(&pi)["rule"] == "majority"));
     split(&pair, true);
     shows(&pair, &pair.beta, 1, "this node cannot reach node alpha, but pi sees it");
     let (_, status) = output(&pair.beta, &["status"]);
@@ -130,7 +130,7 @@ fn a_split_brain_stays_a_finding_on_both_nodes_until_cleanup() {
     let text = notification(&pair, "runs on both");
     assert!(text.contains("systole cleanup"), "{text}");
 
-    let restart_alpha = |pair: &mut Pair| {
+    let restart_alpha = |pair: &mut TestPair| {
         pair.alpha.stop();
         pair.alpha.start();
         pair.both_active();

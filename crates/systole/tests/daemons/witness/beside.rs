@@ -1,25 +1,25 @@
 //! The same faults for Systole with a witness, Pacemaker with corosync-qdevice, and keepalived, each at its default times.
 //! The figures are printed, and none is asserted. `packaging/setup-test.sh failover` installs the others.
 
-use super::{THIRD, follow, split, three, witnessed};
+use super::{THIRD, reload_periodically, split, three, witnessed};
 use crate::comparison::peer::{self, Product};
-use crate::comparison::setup::{Peer, Profile, Setup};
-use crate::pair::{Member, Pair};
+use crate::comparison::setup::{PairSetup, ProductKind, TimerProfile};
+use crate::pair::{TestNode, TestPair};
 use std::time::{Duration, Instant};
-use systole_lab::{Process, require_program};
+use systole_lab::{LabProcess, require_program};
 
 const FAULTS: [&str; 4] =
     ["the nodes apart", "the owner cut from both", "the witness gone, then the owner", "power cut"];
 const LASTS: Duration = Duration::from_secs(18);
 
 /// The pair, the third machine, and what runs on them beside Systole.
-type Room = (Pair, Member, Vec<Box<dyn Product>>, Vec<Process>);
+type ComparisonSetup = (TestPair, TestNode, Vec<Box<dyn Product>>, Vec<LabProcess>);
 
-fn other(peer: Peer) -> Room {
+fn other(peer: ProductKind) -> ComparisonSetup {
     let (pair, pi) = three("", "");
-    let setup = Setup {
+    let setup = PairSetup {
         peer,
-        profile: Profile::Default,
+        profile: TimerProfile::Default,
         fastest: false,
         failback: false,
         serial: false,
@@ -28,13 +28,13 @@ fn other(peer: Peer) -> Room {
         more_addresses: 0,
     };
     let (mut products, mut more) = (vec![peer::product(&setup), peer::product(&setup)], Vec::new());
-    if peer == Peer::Pacemaker {
+    if peer == ProductKind::Pacemaker {
         pi.sh("mkdir /run/corosync-qnetd");
         more.push(pi.node.spawn("qnetd", &["corosync-qnetd", "-f", "-s", "off"]).unwrap());
     }
     for (member, product) in pair.both().into_iter().zip(&mut products) {
         product.prepare(&member.node, &setup).unwrap();
-        if peer == Peer::Pacemaker {
+        if peer == ProductKind::Pacemaker {
             let device = format!(
                 "device {{\\nmodel: net\\nvotes: 1\\nnet {{\\nhost: {THIRD}\\ntls: off\\nalgorithm: ffsplit\\n}}\\n}}"
             );
@@ -51,7 +51,7 @@ fn other(peer: Peer) -> Room {
     pair.wait("both", |pair| {
         Ok(pair.both().iter().zip(&mut products).all(|(member, it)| it.ready(&member.node).unwrap()))
     });
-    if peer == Peer::Pacemaker {
+    if peer == ProductKind::Pacemaker {
         pair.alpha.sh("crm_attribute --name no-quorum-policy --update stop");
     }
     pair.settled("alpha");
@@ -62,9 +62,9 @@ fn other(peer: Peer) -> Room {
 #[ignore = "make bench-lab"]
 fn the_same_faults() {
     ["pacemakerd", "corosync-qdevice", "corosync-qnetd", "keepalived"].into_iter().for_each(require_program);
-    let measure = |peer: Peer, fault: usize| {
-        let (mut pair, mut pi, _products, _more): Room = match peer {
-            Peer::Systole => {
+    let measure = |peer: ProductKind, fault: usize| {
+        let (mut pair, mut pi, _products, _more): ComparisonSetup = match peer {
+            ProductKind::Systole => {
                 let (pair, pi) = witnessed("#@ profile default\n", &format!("#@ witness pi {THIRD}"));
                 (pair, pi, Vec::new(), Vec::new())
             }
@@ -76,8 +76,8 @@ fn the_same_faults() {
             1 => drop(pair.alpha.node.silence(true).unwrap()),
             2 => {
                 pi.power_cut();
-                if peer == Peer::Systole {
-                    follow(&pair, "pair")
+                if peer == ProductKind::Systole {
+                    reload_periodically(&pair, "pair")
                 } else {
                     pair.idle(LASTS).unwrap()
                 }
@@ -87,10 +87,10 @@ fn the_same_faults() {
         }
         pair.idle(if fault == 0 { LASTS } else { 2 * LASTS }).unwrap();
         let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-        let (two, holders) = (pair.two_since(from).unwrap(), pair.holders.now().unwrap());
+        let (two, holders) = (pair.split_brain_since(from).unwrap(), pair.holders.now().unwrap());
         println!("{peer:?}, {}: no page {gap:.2?}, split brain {two:.2?}, then held by {holders:?}", FAULTS[fault]);
     };
-    for peer in [Peer::Systole, Peer::Pacemaker, Peer::Keepalived] {
+    for peer in [ProductKind::Systole, ProductKind::Pacemaker, ProductKind::Keepalived] {
         std::thread::scope(|scope| (0..FAULTS.len()).for_each(|fault| drop(scope.spawn(move || measure(peer, fault)))));
     }
 }

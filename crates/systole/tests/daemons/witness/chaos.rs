@@ -2,10 +2,10 @@
 
 use super::progress::{fill_state_directory, firewall, remove_firewall};
 use super::{THIRD, folders, says, split, three};
-use crate::pair::{Member, Pair};
+use crate::pair::{TestNode, TestPair};
 use crate::stalls::{Dice, number};
 use std::time::{Duration, Instant};
-use systole_lab::{Side, Turn};
+use systole_lab::{PairSide, TestPermit};
 
 const TIMES: &str = "keepalive 200ms\ndeadtime 4\ninitdead 8\n";
 /// Two deadtimes, within which a broken witness must show.
@@ -14,9 +14,9 @@ const EVIDENCE_LIFETIME: Duration = Duration::from_secs(8);
 const RECOVERY: Duration = Duration::from_secs(25);
 
 #[derive(Debug, Clone, Copy)]
-enum Fault {
-    FullDisk(Side),
-    Deaf(Side),
+enum PartialFault {
+    FullDisk(PairSide),
+    Deaf(PairSide),
     WitnessDown,
     WitnessReadOnly,
     /// The witness loses what it has stored during a partition.
@@ -24,54 +24,54 @@ enum Fault {
     WitnessEmptied,
 }
 
-impl Fault {
-    fn draw(dice: &mut Dice) -> Fault {
+impl PartialFault {
+    fn draw(dice: &mut Dice) -> PartialFault {
         match dice.next() % 6 {
-            0 => Fault::FullDisk(side(dice)),
-            1 => Fault::Deaf(side(dice)),
-            2 => Fault::WitnessDown,
-            3 => Fault::WitnessReadOnly,
-            4 => Fault::WitnessRestored,
-            _ => Fault::WitnessEmptied,
+            0 => PartialFault::FullDisk(side(dice)),
+            1 => PartialFault::Deaf(side(dice)),
+            2 => PartialFault::WitnessDown,
+            3 => PartialFault::WitnessReadOnly,
+            4 => PartialFault::WitnessRestored,
+            _ => PartialFault::WitnessEmptied,
         }
     }
 
     /// The nodes change the directory meanwhile, so a command may miss some of its files.
-    fn begin(self, pair: &Pair, witness: &Member) {
+    fn begin(self, pair: &TestPair, witness: &TestNode) {
         match self {
-            Fault::FullDisk(side) => fill_state_directory(pair.at(side)),
-            Fault::Deaf(side) => firewall(pair.at(side), "input"),
-            Fault::WitnessDown => _ = witness.node.silence(true).unwrap(),
-            Fault::WitnessReadOnly => _ = witness.sh("chmod a-w /var/ha/shop"),
-            Fault::WitnessRestored => {
+            PartialFault::FullDisk(side) => fill_state_directory(pair.at(side)),
+            PartialFault::Deaf(side) => firewall(pair.at(side), "input"),
+            PartialFault::WitnessDown => _ = witness.node.silence(true).unwrap(),
+            PartialFault::WitnessReadOnly => _ = witness.sh("chmod a-w /var/ha/shop"),
+            PartialFault::WitnessRestored => {
                 witness.sh("cd /var/ha; rm -rf backup; cp -a shop backup || true");
                 split(pair, true);
             }
-            Fault::WitnessEmptied => _ = witness.sh("rm -rf /var/ha/shop/* || true"),
+            PartialFault::WitnessEmptied => _ = witness.sh("rm -rf /var/ha/shop/* || true"),
         }
     }
 
-    fn end(self, pair: &Pair, witness: &Member) {
+    fn end(self, pair: &TestPair, witness: &TestNode) {
         match self {
-            Fault::FullDisk(side) => _ = pair.at(side).sh("rm /var/lib/heartbeat/filler"),
-            Fault::Deaf(side) => remove_firewall(pair.at(side)),
-            Fault::WitnessDown => _ = witness.node.silence(false).unwrap(),
-            Fault::WitnessReadOnly => _ = witness.sh("chmod u+w /var/ha/shop"),
-            Fault::WitnessRestored => {
+            PartialFault::FullDisk(side) => _ = pair.at(side).sh("rm /var/lib/heartbeat/filler"),
+            PartialFault::Deaf(side) => remove_firewall(pair.at(side)),
+            PartialFault::WitnessDown => _ = witness.node.silence(false).unwrap(),
+            PartialFault::WitnessReadOnly => _ = witness.sh("chmod u+w /var/ha/shop"),
+            PartialFault::WitnessRestored => {
                 split(pair, false);
                 witness.sh("cd /var/ha; rm -rf shop/*; cp -a backup/. shop || true");
             }
-            Fault::WitnessEmptied => {}
+            PartialFault::WitnessEmptied => {}
         }
     }
 }
 
-fn side(dice: &mut Dice) -> Side {
-    if dice.next().is_multiple_of(2) { Side::Alpha } else { Side::Beta }
+fn side(dice: &mut Dice) -> PairSide {
+    if dice.next().is_multiple_of(2) { PairSide::Alpha } else { PairSide::Beta }
 }
 
 /// Does `status` come to exit with 0 on both nodes for the lifetime of the evidence?
-fn becomes_fine(pair: &Pair) -> bool {
+fn becomes_fine(pair: &TestPair) -> bool {
     let begun = Instant::now();
     let mut fine_since = begun;
     while fine_since.elapsed() < EVIDENCE_LIFETIME {
@@ -94,7 +94,7 @@ fn trial(dice: &mut Dice) -> bool {
     pair.up();
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
     for _ in 0..=dice.next() % 2 {
-        let (fault, is_repaired) = (Fault::draw(dice), !dice.next().is_multiple_of(4));
+        let (fault, is_repaired) = (PartialFault::draw(dice), !dice.next().is_multiple_of(4));
         println!("{fault:?}, {}", if is_repaired { "repaired" } else { "not repaired" });
         fault.begin(&pair, &witness);
         pair.idle(Duration::from_millis(1000 + dice.next() % 7000)).unwrap();
@@ -114,7 +114,7 @@ fn trial(dice: &mut Dice) -> bool {
     }
     // A survivor whose lease is not renewed stops only after a deadtime.
     pair.idle(EVIDENCE_LIFETIME).unwrap();
-    pair.settled(if lost == Side::Alpha { "beta" } else { "alpha" });
+    pair.settled(if lost == PairSide::Alpha { "beta" } else { "alpha" });
     pair.never_two(from);
     let outage = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
     println!("  fine; {lost:?} lost its {}: no page for {outage:.3?}", if loses_power { "power" } else { "network" });
@@ -124,7 +124,7 @@ fn trial(dice: &mut Dice) -> bool {
 #[test]
 #[ignore = "make chaos"]
 fn a_pair_that_is_fine_after_half_broken_faults_survives_the_loss_of_a_node() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     let seed = number("CHAOS_SEED", u64::from(std::process::id()));
     let end = Instant::now() + Duration::from_secs(60 * number("CHAOS_MINUTES", 7));
     println!("CHAOS_SEED={seed}");

@@ -1,10 +1,10 @@
 //! How soon a broken witness or fence shows in `status`. The figures are printed, and none is asserted.
 
 use super::{THIRD, etcd, folders, mounts, s3, three};
-use crate::http::{Server, response};
-use crate::pair::{Member, Pair};
+use crate::http::{MockHttpServer, response};
+use crate::pair::{TestNode, TestPair};
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
 const TIMES: [(&str, u64); 2] = [("keepalive 500ms", 3), ("keepalive 2", 10)];
 /// Rules of nftables on the third machine.
@@ -12,7 +12,7 @@ const FAULTS: [(&str, &str); 2] =
     [("refused", "meta l4proto tcp reject with tcp reset; reject;"), ("dropped", "drop;")];
 
 /// Waits until the standby has received no TCP segment for `pause`, and gives the moment of the last one.
-fn last_answer(pair: &Pair, pause: Duration) -> Instant {
+fn last_answer(pair: &TestPair, pause: Duration) -> Instant {
     let counters = format!("/proc/{}/net/snmp", pair.beta.node.pid().unwrap());
     let (mut seen, mut at) = (None, Instant::now());
     pair.wait("a pause between two checks", |_| {
@@ -26,8 +26,8 @@ fn last_answer(pair: &Pair, pause: Duration) -> Instant {
 }
 
 /// Breaks the third machine between two checks. The time counts from the start of that pause, which is the worst moment.
-fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (Pair, Member, T)) {
-    let _alone = Turn::alone();
+fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
+    let _alone = TestPermit::alone();
     for (keepalive, deadtime) in TIMES {
         for (fault, rules) in FAULTS {
             let (mut pair, pi, _servers) = set_up(&format!("{keepalive}\ndeadtime {deadtime}\n"));
@@ -105,7 +105,7 @@ fn http_fence() {
     measure("http fence", |times| {
         let line = format!("#@ fence alpha http off=http://{THIRD}/off is=http://{THIRD}/is expect=OFF");
         let (pair, pi) = three(times, &line);
-        let plug = Server::start(pi.node.pid().unwrap(), 80, |_| Some(response(200, "ON")));
+        let plug = MockHttpServer::start(pi.node.pid().unwrap(), 80, |_| Some(response(200, "ON")));
         (pair, pi, plug)
     });
 }

@@ -3,11 +3,11 @@
 pub(super) mod faults;
 
 use super::readiness::wait_until_verified;
-use super::{THIRD, no_split_makes_two_owners, says, split, three};
-use crate::pair::{Member, Pair};
+use super::{THIRD, assert_no_split_brain, says, split, three};
+use crate::pair::{TestNode, TestPair};
 use rustix::process::Signal;
 use std::time::Instant;
-use systole_lab::{Process, require_program};
+use systole_lab::{LabProcess, require_program};
 
 /// An election takes etcd up to two seconds, and a lease must outlast it.
 const TIMES: &str = "keepalive 500ms\ndeadtime 10\n";
@@ -31,7 +31,7 @@ fn etcdctl(words: &str) -> String {
     format!("ETCDCTL_API=3 etcdctl --cacert /etc/etcd.crt --endpoints {endpoints} {words}")
 }
 
-fn start(pi: &Member, member: usize) -> Process {
+fn start(pi: &TestNode, member: usize) -> LabProcess {
     let peer = |member| format!("http://127.0.0.1:{member}2380");
     let cluster = MEMBERS.map(|member| format!("m{member}={}", peer(member))).join(",");
     let (client, peer) = (endpoint(member), peer(member));
@@ -44,7 +44,7 @@ fn start(pi: &Member, member: usize) -> Process {
 }
 
 /// Starts the members, with a user who may write below the prefix only.
-fn cluster(pair: &Pair, pi: &Member) -> [Process; 3] {
+fn cluster(pair: &TestPair, pi: &TestNode) -> [LabProcess; 3] {
     pi.sh(&format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=etcd -addext subjectAltName=IP:{THIRD} \
          -keyout /etc/etcd.key -out /etc/etcd.crt"
@@ -61,7 +61,7 @@ fn cluster(pair: &Pair, pi: &Member) -> [Process; 3] {
 }
 
 #[test]
-fn the_loss_of_the_leader_moves_nothing_and_no_split_makes_two_owners() {
+fn etcd_survives_leader_loss_and_prevents_split_brain() {
     ["etcd", "etcdctl", "openssl", "curl"].into_iter().for_each(require_program);
     let line = format!("#@ witness etcd:https://{}/ha cacert=/etc/ha.d/etcd.crt", MEMBERS.map(endpoint).join(","));
     let (mut pair, pi) = three(TIMES, &line);
@@ -92,6 +92,6 @@ fn the_loss_of_the_leader_moves_nothing_and_no_split_makes_two_owners() {
     pair.undisturbed("alpha", from);
 
     wait_until_verified(&pair);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
     assert!(!pair.logs().contains("hunter2"));
 }

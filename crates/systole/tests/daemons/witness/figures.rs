@@ -1,20 +1,20 @@
 //! The figures of docs/witness.md. They are printed, and none is asserted.
 
-use super::{KEYS, THIRD, folders, follow, split, three, witnessed};
-use crate::pair::Pair;
+use super::{KEYS, THIRD, folders, reload_periodically, split, three, witnessed};
+use crate::pair::TestPair;
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use systole_core::{Generation, Message, NodeName, Sequence, Witness};
-use systole_lab::Turn;
-use systole_wire::{Keys, Method, Session, Stamp};
+use systole_core::{Generation, Message, NodeName, Sequence, WitnessVoter};
+use systole_lab::TestPermit;
+use systole_wire::{DigestMethod, KeyRing, MessageStamp, WireSession};
 
 const TUTORIAL: &str = "keepalive 2\ndeadtime 10\ninitdead 20\n";
 const PAIRS: usize = 1000;
 
 /// Calls `measure` on a serving pair without a witness, with a witness daemon, and with a directory over SSH.
-fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut Pair) -> T) {
+fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut TestPair) -> T) {
     let mut all = [const { Vec::new() }; 3];
     for _ in 0..runs {
         let (mut pair, _pi) = three(TUTORIAL, "");
@@ -26,7 +26,7 @@ fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut 
         let _sshd = folders::nas(&pair, &pi);
         pair.both().into_iter().for_each(|member| drop(member.sh("systole witness setup")));
         pair.up();
-        follow(&pair, "majority");
+        reload_periodically(&pair, "majority");
         all[2].push(measure(&mut pair));
     }
     ["no witness", "a machine", "a folder"]
@@ -38,7 +38,7 @@ fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut 
 #[test]
 #[ignore = "make bench-lab"]
 fn power_cuts() {
-    let _alone = Turn::alone();
+    let _alone = TestPermit::alone();
     with_each("power cut to the page", 5, |pair| {
         pair.browse(Duration::from_millis(5)).unwrap();
         // After its first read of the witness store, a node needs one more heartbeat before it uses fast failure
@@ -56,7 +56,7 @@ fn splits() {
         let from = Instant::now();
         split(pair, true);
         pair.idle(Duration::from_secs(18)).unwrap();
-        (pair.two_since(from).unwrap(), pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length)
+        (pair.split_brain_since(from).unwrap(), pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length)
     });
 }
 
@@ -64,7 +64,7 @@ fn splits() {
 #[test]
 #[ignore = "make bench-lab"]
 fn a_thousand_pairs() {
-    let (_alone, place) = (Turn::alone(), tempfile::tempdir().unwrap());
+    let (_alone, place) = (TestPermit::alone(), tempfile::tempdir().unwrap());
     let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut nodes = Vec::new();
     for pair in 0..PAIRS {
@@ -79,11 +79,11 @@ fn a_thousand_pairs() {
         std::fs::write(directory.join("authkeys"), format!("auth 1\n1 sealed {secret}\n")).unwrap();
         std::fs::set_permissions(directory.join("authkeys"), PermissionsExt::from_mode(0o600)).unwrap();
         for name in ["alpha", "beta"].map(|name| NodeName::new(name).unwrap()) {
-            let keys = Keys::new(1, [(1, Method::Sealed, secret.clone().into_bytes())]).unwrap();
+            let keys = KeyRing::new(1, [(1, DigestMethod::Sealed, secret.clone().into_bytes())]).unwrap();
             let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
             socket.set_nonblocking(true).unwrap();
-            let session = Session::new(keys, &name, &[NodeName::new("pi").unwrap()], nodes.len() as u64);
-            nodes.push((Witness::trial(&name, Duration::from_secs(10)), session, socket));
+            let session = WireSession::new(keys, &name, &[NodeName::new("pi").unwrap()], nodes.len() as u64);
+            nodes.push((WitnessVoter::test_heartbeat(&name, Duration::from_secs(10)), session, socket));
         }
     }
     let program = std::env::var("SYSTOLE_PROGRAM").unwrap_or_else(|_| env!("CARGO_BIN_EXE_systole").into());
@@ -107,7 +107,7 @@ fn a_thousand_pairs() {
             sequence += 1;
             let beat = Message { generation: Some(Generation(1)), sequence: Some(Sequence(sequence)), ..beat.clone() };
             let written =
-                session.write(&beat, &Stamp { sent_at_s: 1, load: String::new(), ttl: 1 }, None, false).unwrap();
+                session.write(&beat, &MessageStamp { sent_at_s: 1, load: String::new(), ttl: 1 }, None, false).unwrap();
             socket.send_to(&written.datagram, ("127.0.0.1", port)).unwrap();
         }
         let share = (busy_s() - before) / begun.elapsed().as_secs_f64() * 100.0;

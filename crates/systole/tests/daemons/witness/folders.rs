@@ -1,15 +1,15 @@
 //! A witness directory behind a real sshd.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, follow, no_split_makes_two_owners, says, shows, three, voices};
-use crate::pair::{Member, Pair};
+use super::{STORE_TIMES, THIRD, TIMES, assert_no_split_brain, quorum_status, reload_periodically, says, shows, three};
+use crate::pair::{TestNode, TestPair};
 use std::io::Write;
 use std::process::Command;
 use std::time::Instant;
-use systole_lab::{Process, require_program, skip};
+use systole_lab::{LabProcess, require_program, skip};
 
 /// Creates the user ha, with SSH access for root of both nodes.
-pub(super) fn account(pair: &Pair, pi: &Member) {
+pub(super) fn account(pair: &TestPair, pi: &TestNode) {
     ["ssh", "ssh-keygen"].into_iter().for_each(require_program);
     pi.sh("echo 'ha:*:4000:4000::/var/ha:/bin/sh' >>/etc/passwd; mkdir -p /run/sshd /var/ha/.ssh");
     for member in pair.both() {
@@ -20,13 +20,13 @@ pub(super) fn account(pair: &Pair, pi: &Member) {
 }
 
 /// An OpenSSH server with that account.
-pub fn nas(pair: &Pair, pi: &Member) -> Process {
+pub fn nas(pair: &TestPair, pi: &TestNode) -> LabProcess {
     account(pair, pi);
     sshd(pair, pi)
 }
 
 /// Starts OpenSSH, with any lines that /etc/sshd_config has already.
-pub(super) fn sshd(pair: &Pair, pi: &Member) -> Process {
+pub(super) fn sshd(pair: &TestPair, pi: &TestNode) -> LabProcess {
     require_program("sshd");
     pi.sh("printf 'HostKey /etc/host_key\nUsePAM no\nSubsystem sftp internal-sftp\n' >>/etc/sshd_config");
     pi.sh("ssh-keygen -qt ed25519 -N '' -f /etc/host_key");
@@ -36,7 +36,7 @@ pub(super) fn sshd(pair: &Pair, pi: &Member) -> Process {
 }
 
 #[test]
-fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() {
+fn ssh_directory_is_set_up_by_one_command_and_prevents_split_brain() {
     let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let _sshd = nas(&pair, &pi);
     says(&pair.alpha, &["witness", "test"], 1, "witness.key is missing. Run: systole witness setup");
@@ -53,14 +53,14 @@ fn a_folder_behind_ssh_is_set_up_by_one_command_and_no_split_makes_two_owners() 
     assert_eq!(answer, "systole-directory shop\nready\n.\n", "the key does nothing else");
     pair.up();
     wait_until_verified(&pair);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
 
     let from = Instant::now();
     pi.node.silence(true).unwrap();
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
     pair.wait("the reason", |pair| Ok(pair.alpha.shown()["troubles"].to_string().contains("shop is not usable")));
     pi.node.silence(false).unwrap();
-    follow(&pair, "majority");
+    reload_periodically(&pair, "majority");
     pair.undisturbed("beta", from);
     let cut = pair.beta.power_cut();
     pair.page("alpha", cut);
@@ -74,10 +74,10 @@ fn two_folders_of_one_name_do_not_count() {
         says(member, &["witness", "setup"], 0, "It is on a local disk");
     }
     pair.up();
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
     shows(&pair, &pair.alpha, 1, "the quorum does not work because of node beta:");
     shows(&pair, &pair.alpha, 1, "points to a different directory than on this node");
-    let quorum = voices(&pair.beta);
+    let quorum = quorum_status(&pair.beta);
     assert!(quorum["rule"] == "pair" && quorum["lease_ms"].is_null(), "{quorum}");
 }
 

@@ -2,14 +2,14 @@
 
 use super::folders::nas;
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, follow, no_split_makes_two_owners, says, shows, three};
-use crate::pair::{Member, Pair};
-use systole_lab::{Process, require_program, skip};
+use super::{STORE_TIMES, THIRD, assert_no_split_brain, reload_periodically, says, shows, three};
+use crate::pair::{TestNode, TestPair};
+use systole_lab::{LabProcess, require_program, skip};
 
 const LINE: &str = "#@ witness dir:/var/nas/ha";
 
 /// Runs a program that mounts /var/nas.
-fn mount(pair: &Pair, member: &Member, command: &str) -> Process {
+fn mount(pair: &TestPair, member: &TestNode, command: &str) -> LabProcess {
     if let Err(error) = std::fs::File::open("/dev/fuse") {
         skip(format_args!("/dev/fuse: {error}"));
     }
@@ -23,7 +23,7 @@ fn mount(pair: &Pair, member: &Member, command: &str) -> Process {
 }
 
 /// A pair whose witness is on a small disk of the third machine, at /var/share.
-pub(super) fn with_sshfs(times: &str) -> (Pair, Member, Vec<Process>) {
+pub(super) fn with_sshfs(times: &str) -> (TestPair, TestNode, Vec<LabProcess>) {
     require_program("sshfs");
     let (pair, pi) = three(times, LINE);
     let mut processes = vec![nas(&pair, &pi)];
@@ -34,12 +34,12 @@ pub(super) fn with_sshfs(times: &str) -> (Pair, Member, Vec<Process>) {
 }
 
 #[test]
-fn sshfs_passes_the_challenge_and_no_split_makes_two_owners() {
+fn sshfs_passes_the_challenge_and_prevents_split_brain() {
     let (mut pair, _pi, _processes) = with_sshfs(STORE_TIMES);
     pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, "answers in"));
     pair.up();
     wait_until_verified(&pair);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
 }
 
 /// sshfs reports a failed write only when the file is closed, and a shell ignores that.
@@ -51,7 +51,7 @@ fn a_write_that_a_mount_loses_without_an_error_is_noticed() {
     // Hard-link the entries first, so that removing old ones frees no space.
     pi.sh("cp -al /var/share/ha /var/share/snapshot; cat /dev/zero >/var/share/film; true");
     shows(&pair, &pair.beta, 1, "data written to the witness store cannot be read back");
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
     says(&pair.beta, &["witness", "test"], 1, "cannot be read back");
 }
 
@@ -72,5 +72,5 @@ fn an_rclone_mount_answers_from_its_cache_and_never_counts() {
     for member in pair.both() {
         shows(&pair, member, 1, "a mount serves cached data");
     }
-    follow(&pair, "pair");
+    reload_periodically(&pair, "pair");
 }

@@ -1,6 +1,6 @@
 //! Three nodes that all hold groups.
 
-use super::{TIMES, follow, says, shows, split, three, voices};
+use super::{TIMES, quorum_status, reload_periodically, says, shows, split, three};
 use crate::pair::{HARESOURCES, write};
 use std::time::Instant;
 
@@ -11,8 +11,8 @@ fn the_groups_of_a_dead_node_go_to_two_nodes_and_the_last_node_stops() {
     pair.both().into_iter().chain([&pi]).for_each(|member| write(&member.node, "haresources", &groups, 0o644));
     pi.start();
     pair.up();
-    follow(&pair, "majority");
-    pair.wait("the third to count", |_| Ok(voices(&pi)["rule"] == "majority"));
+    reload_periodically(&pair, "majority");
+    pair.wait("the third to count", |_| Ok(quorum_status(&pi)["rule"] == "majority"));
 
     let from = Instant::now();
     split(&pair, true);

@@ -1,10 +1,10 @@
 //! A majority makes progress past a full disk and past a node without quorum, and an operator's override is obeyed.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, folders, says, shows, three, voices, witnessed};
-use crate::pair::{Member, Pair};
+use super::{STORE_TIMES, THIRD, TIMES, folders, quorum_status, says, shows, three, witnessed};
+use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
-use systole_lab::Side;
+use systole_lab::PairSide;
 
 const STATE: &str = "/var/lib/heartbeat";
 
@@ -20,19 +20,19 @@ esac
 ";
 
 /// Drops all IP packets from other machines. ARP still passes.
-pub(super) fn firewall(member: &Member, hook: &str) {
+pub(super) fn firewall(member: &TestNode, hook: &str) {
     member.sh(&format!(
         "nft 'add table inet wall; add chain inet wall {hook} {{ type filter hook {hook} priority 0; policy drop; }}; \
          add rule inet wall {hook} iif lo accept; add rule inet wall {hook} oif lo accept'"
     ));
 }
 
-pub(super) fn remove_firewall(member: &Member) {
+pub(super) fn remove_firewall(member: &TestNode) {
     member.sh("nft delete table inet wall");
 }
 
 /// Puts the state directory on a full file system.
-pub(super) fn fill_state_directory(member: &Member) {
+pub(super) fn fill_state_directory(member: &TestNode) {
     member.sh(&format!(
         "set -e; mkdir -p /var/full; mount -t tmpfs -o size=256k full /var/full; cp -a {STATE}/. /var/full || true; \
          cat /dev/zero >/var/full/filler || true; mount --bind /var/full {STATE}"
@@ -40,10 +40,10 @@ pub(super) fn fill_state_directory(member: &Member) {
 }
 
 /// A pair in which one node could not persist a change of the quorum rule while the witness was restarted.
-fn with_unpersisted_rule(full: Side) -> (Pair, Member) {
+fn with_unpersisted_rule(full: PairSide) -> (TestPair, TestNode) {
     let (pair, mut pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
     wait_until_verified(&pair);
-    let rule_file = |member: &Member| member.sh(&format!("cat {STATE}/rule"));
+    let rule_file = |member: &TestNode| member.sh(&format!("cat {STATE}/rule"));
     pair.wait("one rule on both disks", |pair| Ok(rule_file(&pair.alpha) == rule_file(&pair.beta)));
     fill_state_directory(pair.at(full));
     pi.stop();
@@ -56,7 +56,7 @@ fn with_unpersisted_rule(full: Side) -> (Pair, Member) {
 
 #[test]
 fn a_full_disk_on_the_active_node_degrades_both_nodes_and_does_not_cost_the_failover() {
-    let (mut pair, _pi) = with_unpersisted_rule(Side::Alpha);
+    let (mut pair, _pi) = with_unpersisted_rule(PairSide::Alpha);
     assert!(pair.beta.shown()["level"].as_u64().unwrap() < 3);
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
@@ -64,13 +64,13 @@ fn a_full_disk_on_the_active_node_degrades_both_nodes_and_does_not_cost_the_fail
 
 #[test]
 fn freeing_the_disk_of_the_surviving_node_stops_nothing() {
-    let (mut pair, _pi) = with_unpersisted_rule(Side::Beta);
+    let (mut pair, _pi) = with_unpersisted_rule(PairSide::Beta);
     let cut = pair.alpha.power_cut();
     pair.page("beta", cut);
     pair.beta.sh(&format!("rm {STATE}/filler"));
     shows(&pair, &pair.beta, 1, "the witness pi healthy");
     pair.settled("beta");
-    assert!(!pair.beta.said().contains("Releasing resource group"), "{}", pair.logs());
+    assert!(!pair.beta.daemon_log().contains("Releasing resource group"), "{}", pair.logs());
 }
 
 /// Of two nodes that probe for an address, the one with the lower hardware address wins, so each is cut off once.
@@ -94,7 +94,7 @@ fn the_arp_probes_of_a_node_without_quorum_do_not_hold_the_majority_back() {
 #[test]
 fn two_of_three_nodes_take_over_from_an_active_node_that_hears_nothing() {
     let (pair, pi) = witnessed(TIMES, "node pi");
-    pair.wait("the third node to count", |_| Ok(voices(&pi)["rule"] == "majority"));
+    pair.wait("the third node to count", |_| Ok(quorum_status(&pi)["rule"] == "majority"));
     let from = Instant::now();
     firewall(&pair.alpha, "input");
     pair.page("beta", from);
@@ -120,9 +120,9 @@ fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
     pair.settled("alpha");
 
     pi.sh("chmod 755 /var/ha");
-    pair.wait("a lease from the witness", |pair| Ok(voices(&pair.alpha)["lease_ms"].as_u64() > Some(0)));
+    pair.wait("a lease from the witness", |pair| Ok(quorum_status(&pair.alpha)["lease_ms"].as_u64() > Some(0)));
     pair.settled("alpha");
-    assert!(!pair.alpha.said().contains("Releasing resource group"), "{}", pair.logs());
+    assert!(!pair.alpha.daemon_log().contains("Releasing resource group"), "{}", pair.logs());
 }
 
 #[test]

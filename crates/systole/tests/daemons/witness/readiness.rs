@@ -1,19 +1,19 @@
 //! A quorum that is half broken: either the next failover works, or `status` says beforehand that it will not.
 
 use super::folders::nas;
-use super::{THIRD, TIMES, follow, no_split_makes_two_owners, says, shows, split, three, witnessed};
-use crate::pair::{Member, Pair};
+use super::{THIRD, TIMES, assert_no_split_brain, reload_periodically, says, shows, split, three, witnessed};
+use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
-use systole_lab::Process;
+use systole_lab::LabProcess;
 
 const DEAF: &str = "nft 'add table inet deaf; add chain inet deaf in { type filter hook input priority 0; policy drop; }; \
                     add rule inet deaf in iif lo accept'";
 
-fn with_machine() -> (Pair, Member) {
+fn with_machine() -> (TestPair, TestNode) {
     witnessed(TIMES, &format!("#@ witness pi {THIRD}"))
 }
 
-fn with_directory() -> (Pair, Member, Process) {
+fn with_directory() -> (TestPair, TestNode, LabProcess) {
     let (mut pair, pi) = three(super::STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     let sshd = nas(&pair, &pi);
     pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
@@ -23,9 +23,9 @@ fn with_directory() -> (Pair, Member, Process) {
 }
 
 /// A released version reports no evidence, so for that the rule must do.
-pub fn wait_until_verified(pair: &Pair) {
-    follow(pair, "majority");
-    let is_healthy = |member: &Member| {
+pub fn wait_until_verified(pair: &TestPair) {
+    reload_periodically(pair, "majority");
+    let is_healthy = |member: &TestNode| {
         let status = crate::asked::status(&member.node);
         status["voices"]["rule"] == "majority"
             && status.get("safeguards").is_none_or(|all| all[0]["result"] == "healthy")
@@ -46,10 +46,12 @@ fn a_directory_that_is_restored_from_a_backup_is_repaired_before_it_counts_again
 
     let from = Instant::now();
     pi.sh("cd /var/ha; mv shop lost; mv -T backup shop || { rm -r shop; mv -T backup shop; }");
-    pair.wait("the warning", |pair| Ok(pair.both().iter().any(|member| member.said().contains("has lost writes"))));
+    pair.wait("the warning", |pair| {
+        Ok(pair.both().iter().any(|member| member.daemon_log().contains("has lost writes")))
+    });
     wait_until_verified(&pair);
     pair.undisturbed("alpha", from);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
 }
 
 #[test]
@@ -87,7 +89,7 @@ fn two_nodes_stay_a_pair_until_the_third_is_heard() {
     let (mut pair, _pi) = three(TIMES, "");
     pair.up();
     pair.edit(|text| format!("{text}node pi\n"));
-    for side in systole_lab::Side::BOTH {
+    for side in systole_lab::PairSide::BOTH {
         says(pair.at(side), &["reload", "--no-wait"], 0, "");
         pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));
         pair.at_mut(side).start();

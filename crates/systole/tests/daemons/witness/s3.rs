@@ -1,9 +1,9 @@
 //! An object store as the witness: MinIO, and a proxy before it that plays the faults of other stores.
 
 use super::readiness::wait_until_verified;
-use super::{PATIENT_TIMES, STORE_TIMES, THIRD, no_split_makes_two_owners, says, shows, split, three};
-use crate::http::{Request, Server, response};
-use crate::pair::{Member, Pair};
+use super::{PATIENT_TIMES, STORE_TIMES, THIRD, assert_no_split_brain, says, shows, split, three};
+use crate::http::{MockHttpRequest, MockHttpServer, response};
+use crate::pair::{TestNode, TestPair};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -13,26 +13,26 @@ pub(super) const MINIO: u16 = 9000;
 const PROXY: u16 = 8000;
 
 /// A pair that has the keys, and uses the store on that port of the third machine.
-pub(super) fn with_store(times: &str, port: u16) -> (Pair, Member, Minio) {
+pub(super) fn with_store(times: &str, port: u16) -> (TestPair, TestNode, Minio) {
     let (pair, pi) = three(times, &format!("#@ witness s3:http://{THIRD}:{port}/shop/ha"));
     let minio = Minio::start(pi.node.pid().unwrap()).unwrap();
     pair.write("witness.s3", Minio::KEYS, 0o600);
     (pair, pi, minio)
 }
 
-fn proxy(pi: &Member, answer: impl Fn(&Request) -> Option<String> + Send + Sync + 'static) -> Server {
-    Server::start(pi.node.pid().unwrap(), PROXY, answer)
+fn proxy(pi: &TestNode, answer: impl Fn(&MockHttpRequest) -> Option<String> + Send + Sync + 'static) -> MockHttpServer {
+    MockHttpServer::start(pi.node.pid().unwrap(), PROXY, answer)
 }
 
 /// Asserts that alpha serves without a break through `fault`, and for longer than a lease after it.
-fn outlasts(pair: &mut Pair, fault: impl FnOnce(&mut Pair)) {
+fn outlasts(pair: &mut TestPair, fault: impl FnOnce(&mut TestPair)) {
     // With fast failure detection a partition takes the address off until the store answers, however long the lease is.
     pair.edit(|text| format!("{text}#@ fastdead off\n"));
     pair.up();
     wait_until_verified(pair);
     let from = pair.browse_patiently();
     fault(pair);
-    let silence = |pair: &Pair| pair.alpha.live_status().node("beta").last_beat_ms.unwrap();
+    let silence = |pair: &TestPair| pair.alpha.live_status().node("beta").last_beat_ms.unwrap();
     let before = silence(pair);
     pair.wait("the end of a lease", |pair| Ok(silence(pair) > before + 9000));
     assert_eq!(pair.holders.changes(from).unwrap(), [], "the address was released\n{}", pair.logs());
@@ -40,7 +40,7 @@ fn outlasts(pair: &mut Pair, fault: impl FnOnce(&mut Pair)) {
 }
 
 #[test]
-fn with_an_object_store_no_split_makes_two_owners() {
+fn object_store_prevents_split_brain() {
     let (mut pair, _pi, _minio) = with_store(STORE_TIMES, MINIO);
     let (key, secret) = Minio::KEYS.split_once(':').unwrap();
     pair.alpha.node.write("witness.s3", &format!("{key}:wrong"), 0o600).unwrap();
@@ -50,7 +50,7 @@ fn with_an_object_store_no_split_makes_two_owners() {
     assert_eq!(pair.beta.sh("stat -c %a /etc/ha.d/witness.s3"), "600\n");
     pair.up();
     wait_until_verified(&pair);
-    no_split_makes_two_owners(&pair);
+    assert_no_split_brain(&pair);
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn the_removal_of_old_numbers_takes_no_time_from_a_lease() {
     for number in 1..=8 {
         minio.request("PUT", &format!("shop/ha/{number:012}"), "000000000000 alpha holds\n").unwrap();
     }
-    let is_removal = |request: &Request| request.method == "DELETE" && request.path.contains("/ha/0");
+    let is_removal = |request: &MockHttpRequest| request.method == "DELETE" && request.path.contains("/ha/0");
     let proxy = proxy(&pi, move |request| request.forward(MINIO).filter(|_| !is_removal(request)));
     outlasts(&mut pair, |pair| {
         split(pair, true);
@@ -94,8 +94,8 @@ fn a_store_that_fails_is_asked_less_and_less_often() {
     let store = proxy(&pi, |_| Some(response(503, "")));
     pair.alpha.start();
     // The pauses double from 2 s. Two long ones in a row, because a stall of the machine makes one.
-    let pause = |from: &Request, to: &Request| to.at.saturating_duration_since(from.at).as_secs();
-    let are_long = |three: &[Request]| pause(&three[0], &three[1]) >= 5 && pause(&three[1], &three[2]) >= 10;
+    let pause = |from: &MockHttpRequest, to: &MockHttpRequest| to.at.saturating_duration_since(from.at).as_secs();
+    let are_long = |three: &[MockHttpRequest]| pause(&three[0], &three[1]) >= 5 && pause(&three[1], &three[2]) >= 10;
     // Each check sends several requests, of which one is a removal.
     let checks = || store.requests().into_iter().filter(|request| request.method == "DELETE").collect::<Vec<_>>();
     pair.wait("the first checks", |_| Ok(checks().len() > 2));

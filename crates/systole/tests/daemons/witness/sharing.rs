@@ -2,11 +2,11 @@
 
 use super::readiness::wait_until_verified;
 use super::{STORE_TIMES, shows};
-use crate::pair::{HARESOURCES, Member, Pair, pair_with, write};
-use crate::postgresql::disk::Disk;
+use crate::pair::{HARESOURCES, TestNode, TestPair, pair_with, write};
+use crate::postgresql::disk::LoopDisk;
 
 /// A pair that serves. Its machines are alpha and beta, whatever its nodes are called.
-fn cluster(disk: &Disk, nodes: [&str; 2]) -> Pair {
+fn cluster(disk: &LoopDisk, nodes: [&str; 2]) -> TestPair {
     let lines = format!("bcast eth0\nauto_failback off\nnode {}\n#@ witness dir:/var/nas\n", nodes.join(" "));
     let mut pair = pair_with(&format!("{STORE_TIMES}{lines}"));
     pair.write("haresources", &HARESOURCES.replace("alpha", nodes[0]), 0o644);
@@ -14,15 +14,15 @@ fn cluster(disk: &Disk, nodes: [&str; 2]) -> Pair {
         write(&member.node, "nodeinfo", node, 0o644);
         disk.mount(member);
     }
-    pair.both_mut().into_iter().for_each(Member::start);
+    pair.both_mut().into_iter().for_each(TestNode::start);
     pair.settled("alpha");
     pair
 }
 
 #[test]
 fn the_lease_of_another_cluster_does_not_prevent_a_failover() {
-    Disk::require();
-    let disk = Disk::new("/var/nas");
+    LoopDisk::require();
+    let disk = LoopDisk::new("/var/nas");
     let (mut mail, mut shop) = (cluster(&disk, ["mail1", "mail2"]), cluster(&disk, ["alpha", "beta"]));
     [&mail, &shop].into_iter().for_each(wait_until_verified);
     let from = mail.beta.power_cut();
@@ -35,8 +35,8 @@ fn the_lease_of_another_cluster_does_not_prevent_a_failover() {
 
 #[test]
 fn two_clusters_with_the_same_node_names_are_both_degraded() {
-    Disk::require();
-    let disk = Disk::new("/var/nas");
+    LoopDisk::require();
+    let disk = LoopDisk::new("/var/nas");
     for pair in &[cluster(&disk, ["alpha", "beta"]), cluster(&disk, ["alpha", "beta"])] {
         shows(pair, &pair.alpha, 1, "give each cluster its own directory");
     }

@@ -2,9 +2,9 @@
 
 use super::folders::{account, nas, sshd};
 use super::{PATIENT_TIMES, THIRD, says, three};
-use crate::pair::{Member, Pair};
-use crate::postgresql::disk::Disk;
-use systole_lab::{Process, require_program};
+use crate::pair::{TestNode, TestPair};
+use crate::postgresql::disk::LoopDisk;
+use systole_lab::{LabProcess, require_program};
 
 const WORKS: &str = "answers in";
 
@@ -49,7 +49,7 @@ fn a_new_host_key_names_the_file_and_the_command_that_forgets_the_old_one() {
 }
 
 /// Prepares the account with a line of shell. The person's login does not depend on the home directory, as with a password.
-fn with_account(preparation: &str) -> (Pair, Member, Process) {
+fn with_account(preparation: &str) -> (TestPair, TestNode, LabProcess) {
     let (pair, pi) = three(PATIENT_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
     account(&pair, &pi);
     pi.sh("install -m 644 /var/ha/.ssh/authorized_keys /etc/people; \
@@ -110,9 +110,9 @@ fn setup_on_both_nodes_at_once_loses_no_key() {
 
 #[test]
 fn a_write_grant_survives_a_power_cut_of_the_server() {
-    Disk::require();
+    LoopDisk::require();
     let (pair, mut pi, sshd) = with_account("true");
-    let disk = Disk::new("/var/ha/shop");
+    let disk = LoopDisk::new("/var/ha/shop");
     disk.mount(&pi);
     pi.sh("chown 4000 /var/ha/shop");
     says(&pair.alpha, &["witness", "setup"], 0, WORKS);
@@ -132,9 +132,9 @@ fn a_removed_key_shows_although_the_connection_stays() {
     pair.set_timer("witness-login", std::time::Duration::from_secs(3));
     pair.alpha.sh("systole witness setup");
     pair.alpha.start();
-    pair.wait("an answer of the store", |pair| Ok(super::voices(&pair.alpha)["voices"][1]["word_ms"].is_u64()));
+    pair.wait("an answer of the store", |pair| Ok(super::quorum_status(&pair.alpha)["voices"][1]["word_ms"].is_u64()));
     pi.sh("sed -i /^command=/d /var/ha/.ssh/authorized_keys");
-    let is_shown = |pair: &Pair| pair.alpha.shown()["troubles"].to_string().contains("refuses a new login");
+    let is_shown = |pair: &TestPair| pair.alpha.shown()["troubles"].to_string().contains("refuses a new login");
     pair.wait("the finding", |pair| Ok(is_shown(pair)));
     pair.alpha.sh("systole witness setup");
     pair.wait("its end", |pair| Ok(!is_shown(pair)));

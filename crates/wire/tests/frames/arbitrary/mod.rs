@@ -4,12 +4,12 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use systole_core::message::Hold;
+use systole_core::message::LegacyGroupSet;
 use systole_core::{
-    Beat, Body, Claim, ClaimState, Fitness, Generation, GroupId, Hears, Message, NodeName, NodeState, Outlook, Pause,
-    Seen, Sequence, Uuid, Waits,
+    Beat, Claim, ClaimState, Fitness, Generation, GroupId, MaintenanceRecord, Message, MessageBody, NeighbourReport,
+    NeighbourResult, NodeName, NodeState, PeerAck, RestartWait, Sequence, Uuid,
 };
-use systole_wire::{Frame, Stamp, Value};
+use systole_wire::{FieldValue, Frame, MessageStamp};
 
 /// The field names that the message decoder reads.
 pub const FIELD_NAMES: [&str; 26] = [
@@ -53,7 +53,7 @@ pub fn frames() -> impl Strategy<Value = Frame> {
     btree_map("[A-Za-z0-9_]{1,32}", value, 0..20).prop_map(|fields| {
         let mut frame = Frame::new();
         for (name, (binary, bytes)) in fields.iter().filter(|(name, _)| *name != "auth") {
-            let value = if *binary { Value::Binary(bytes) } else { Value::Text(bytes) };
+            let value = if *binary { FieldValue::Binary(bytes) } else { FieldValue::Text(bytes) };
             frame.push(name, value).expect("bounds are kept");
         }
         frame
@@ -73,8 +73,13 @@ fn texts() -> impl Strategy<Value = String> {
     "\\PC{0,60}"
 }
 
-fn holds() -> impl Strategy<Value = Hold> {
-    proptest::sample::select(vec![Hold::None, Hold::Local, Hold::Foreign, Hold::All])
+fn holds() -> impl Strategy<Value = LegacyGroupSet> {
+    proptest::sample::select(vec![
+        LegacyGroupSet::None,
+        LegacyGroupSet::Local,
+        LegacyGroupSet::Foreign,
+        LegacyGroupSet::All,
+    ])
 }
 
 fn states() -> impl Strategy<Value = NodeState> {
@@ -99,7 +104,7 @@ fn claims() -> impl Strategy<Value = Vec<Claim>> {
 
 fn beats() -> impl Strategy<Value = Beat> {
     let hears = btree_map(nodes(), (any::<u64>(), any::<u64>()), 0..=32usize).prop_map(|heard: BTreeMap<_, _>| {
-        let one = |(node, (g, s))| Hears { node, generation: Generation(g), sequence: Sequence(s) };
+        let one = |(node, (g, s))| PeerAck { node, generation: Generation(g), sequence: Sequence(s) };
         heard.into_iter().map(one).collect::<Vec<_>>()
     });
     let parts = (1..=u16::MAX, any::<u32>(), any::<u32>(), any::<bool>(), hears, claims());
@@ -110,10 +115,10 @@ fn beats() -> impl Strategy<Value = Beat> {
         leaving,
         back_within_ms: (version >= 3 && leaving).then_some(stalled_ms),
         waits: if version >= 3 { hears_waits(&hears, configuration) } else { Vec::new() },
-        outlook: (version >= 4 && leaving).then(|| outlook(&claims, version)),
+        neighbours: (version >= 4 && leaving).then(|| reachability(&claims, version)),
         maintenance: (version >= 4 && !leaving).then(|| pause(&claims, stalled_ms)),
         pings: (version >= 2 && leaving).then_some((configuration >> 16) as u16),
-        hears,
+        acks: hears,
         claims,
         vote: None,
         copies: Vec::new(),
@@ -121,48 +126,55 @@ fn beats() -> impl Strategy<Value = Beat> {
     })
 }
 
-fn outlook(claims: &[Claim], version: u16) -> Outlook {
-    let seen = claims.iter().take(32).map(|claim| Seen { id: claim.group.0, answers: claim.epoch.is_multiple_of(2) });
-    Outlook { misses: version.is_multiple_of(2), seen: seen.collect() }
+fn reachability(claims: &[Claim], version: u16) -> NeighbourReport {
+    let seen = claims
+        .iter()
+        .take(32)
+        .map(|claim| NeighbourResult { id: claim.group.0, answers: claim.epoch.is_multiple_of(2) });
+    NeighbourReport { misses: version.is_multiple_of(2), seen: seen.collect() }
 }
 
-fn pause(claims: &[Claim], left_ms: u32) -> Pause {
+fn pause(claims: &[Claim], left_ms: u32) -> MaintenanceRecord {
     let groups = claims.iter().take(32).map(|claim| claim.group).collect();
-    Pause {
-        number: left_ms.into(), left_ms, echo_ms: u32::MAX, groups, why: format!("câble n°{left_ms}, 50 % / a=b")
+    MaintenanceRecord {
+        number: left_ms.into(),
+        left_ms,
+        echo_ms: u32::MAX,
+        groups,
+        why: format!("câble n°{left_ms}, 50 % / a=b"),
     }
 }
 
-fn hears_waits(hears: &[Hears], for_ms: u32) -> Vec<Waits> {
-    hears.iter().step_by(2).map(|h| Waits { node: h.node.clone(), for_ms }).collect()
+fn hears_waits(hears: &[PeerAck], for_ms: u32) -> Vec<RestartWait> {
+    hears.iter().step_by(2).map(|h| RestartWait { node: h.node.clone(), for_ms }).collect()
 }
 
-fn bodies() -> impl Strategy<Value = Body> {
+fn bodies() -> impl Strategy<Value = MessageBody> {
     let status = (states(), option::of(any::<u64>()), any::<bool>(), option::of(beats().prop_map(std::sync::Arc::new)));
     let resource = (holds(), any::<bool>(), option::of(any::<bool>()), option::of(texts()));
     prop_oneof![
-        3 => status.prop_map(|(state, deadtime_ms, flow_control, beat)| Body::Status {
+        3 => status.prop_map(|(state, deadtime_ms, flow_control, beat)| MessageBody::Status {
             state, deadtime_ms, flow_control, beat
         }),
-        1 => sequences().prop_map(|sequence| Body::Ack { sequence }),
-        1 => (sequences(), sequences()).prop_map(|(first, last)| Body::Rexmit { first, last }),
-        1 => (sequences(), texts()).prop_map(|(first, info)| Body::RexmitRefused { first, info }),
-        1 => Just(Body::ReqNodes),
-        1 => (vec(nodes(), 0..20), vec(nodes(), 0..5)).prop_map(|(nodes, deleted)| Body::RepNodes { nodes, deleted }),
-        1 => Just(Body::Starting),
-        1 => resource.prop_map(|(hold, full, stable, info)| Body::Resource { hold, full, stable, info }),
-        1 => (holds(), texts()).prop_map(|(hold, info)| Body::AskResources { hold, info }),
-        1 => holds().prop_map(|hold| Body::Takeover { hold }),
-        1 => texts().prop_map(|key| Body::IpRequest { key }),
-        1 => (texts(), any::<bool>(), any::<bool>()).prop_map(|(key, we_own, ok)| Body::IpRequestReply {
+        1 => sequences().prop_map(|sequence| MessageBody::Ack { sequence }),
+        1 => (sequences(), sequences()).prop_map(|(first, last)| MessageBody::Rexmit { first, last }),
+        1 => (sequences(), texts()).prop_map(|(first, info)| MessageBody::RexmitRefused { first, info }),
+        1 => Just(MessageBody::ReqNodes),
+        1 => (vec(nodes(), 0..20), vec(nodes(), 0..5)).prop_map(|(nodes, deleted)| MessageBody::RepNodes { nodes, deleted }),
+        1 => Just(MessageBody::Starting),
+        1 => resource.prop_map(|(hold, full, stable, info)| MessageBody::Resource { hold, full, stable, info }),
+        1 => (holds(), texts()).prop_map(|(hold, info)| MessageBody::AskResources { hold, info }),
+        1 => holds().prop_map(|hold| MessageBody::Takeover { hold }),
+        1 => texts().prop_map(|key| MessageBody::IpRequest { key }),
+        1 => (texts(), any::<bool>(), any::<bool>()).prop_map(|(key, we_own, ok)| MessageBody::IpRequestReply {
             key, we_own, ok
         }),
-        1 => (nodes(), texts()).prop_map(|(node, result)| Body::Stonith { node: node.into(), result }),
-        1 => Just(Body::ShutDone),
-        1 => (any::<u64>(), any::<u16>()).prop_map(|(number, part)| Body::AskLines { number, part }),
+        1 => (nodes(), texts()).prop_map(|(node, result)| MessageBody::Stonith { node: node.into(), result }),
+        1 => Just(MessageBody::ShutDone),
+        1 => (any::<u64>(), any::<u16>()).prop_map(|(number, part)| MessageBody::AskLines { number, part }),
         1 => (any::<u64>(), any::<u16>(), any::<u16>(), texts())
-            .prop_map(|(number, part, parts, text)| Body::Lines { number, part, parts, text }),
-        1 => "x_[a-z]{0,20}".prop_map(|kind| Body::Other { kind }),
+            .prop_map(|(number, part, parts, text)| MessageBody::Lines { number, part, parts, text }),
+        1 => "x_[a-z]{0,20}".prop_map(|kind| MessageBody::Other { kind }),
     ]
 }
 
@@ -173,11 +185,11 @@ pub fn messages() -> impl Strategy<Value = Message> {
     parts.prop_map(|(from, uuid, to, to_uuid, generation, sequence, body)| {
         let unsequenced = matches!(
             body,
-            Body::Ack { .. }
-                | Body::Rexmit { .. }
-                | Body::RexmitRefused { .. }
-                | Body::AskLines { .. }
-                | Body::Lines { .. }
+            MessageBody::Ack { .. }
+                | MessageBody::Rexmit { .. }
+                | MessageBody::RexmitRefused { .. }
+                | MessageBody::AskLines { .. }
+                | MessageBody::Lines { .. }
         );
         let sequence = (!unsequenced).then_some(sequence);
         Message { from, uuid, to, to_uuid, generation: Some(Generation(generation)), sequence, body }
@@ -185,7 +197,7 @@ pub fn messages() -> impl Strategy<Value = Message> {
 }
 
 /// Random sender metadata.
-pub fn stamps() -> impl Strategy<Value = Stamp> {
+pub fn stamps() -> impl Strategy<Value = MessageStamp> {
     let load = prop_oneof![Just(String::new()), Just("n/a".to_owned()), "[0-9./ ]{1,40}"];
-    (1..=u64::MAX, load, any::<u32>()).prop_map(|(sent_at_s, load, ttl)| Stamp { sent_at_s, load, ttl })
+    (1..=u64::MAX, load, any::<u32>()).prop_map(|(sent_at_s, load, ttl)| MessageStamp { sent_at_s, load, ttl })
 }

@@ -13,7 +13,7 @@ fn found(files: &[(&str, &str)]) -> Vec<String> {
 const LIB: (&str, &str) = ("lib.rs", "mod a;\nmod b;\nmod c;\n");
 
 #[test]
-fn four_files_in_a_circle_are_found_through_what_others_pass_on() {
+fn cycle_of_four_is_found_through_reexports() {
     let files = [
         LIB,
         ("a.rs", "pub(crate) use below::Thing;\nmod below;\nuse crate::b::{Other, more::Kind};\n"),
@@ -25,7 +25,7 @@ fn four_files_in_a_circle_are_found_through_what_others_pass_on() {
 }
 
 #[test]
-fn three_may_know_each_other_and_what_passes_a_name_on_knows_nobody() {
+fn cycle_of_three_is_allowed_and_reexports_do_not_count() {
     let files = [
         LIB,
         ("a.rs", "mod below;\npub(crate) use below::Thing;\npub(crate) use crate::b::B;\n"),
@@ -37,7 +37,7 @@ fn three_may_know_each_other_and_what_passes_a_name_on_knows_nobody() {
 }
 
 #[test]
-fn outside_the_core_five_rooms_are_a_circle_and_the_files_of_one_room_are_none() {
+fn outside_the_core_cycles_are_counted_by_component() {
     let circle = |last: &str| {
         let next = |room: &str| format!("use crate::hands::{}::Thing;\n", room.replace('/', "::"));
         let ring = [("a", "b"), ("b/mod", "c"), ("c", "d"), ("d", last), (last, "a")];

@@ -1,10 +1,10 @@
 //! A test fixture: one core and a scripted legacy peer. It records the outputs of the core.
 
 use crate::cluster::tests::world::{name, secs};
-use crate::cluster::{Cluster, Identity};
+use crate::cluster::{Cluster, NodeIdentity};
 use crate::{
-    Answer, Body, Condition, Event, Failback, Generation, Input, Job, LinkName, Message, Moment, NodeState, Output,
-    Sequence, Settings, Timing, Uuid,
+    ClusterResponse, ClusterSettings, Event, Failback, Generation, GroupCondition, Input, Job, LinkName, Message,
+    MessageBody, Moment, NodeState, Output, Sequence, Timing, Uuid,
 };
 use std::time::Duration;
 
@@ -13,22 +13,22 @@ pub const OURS: Uuid = Uuid([0xb0; 16]);
 pub const THEIRS: Uuid = Uuid([0xa0; 16]);
 
 /// Node b is the core under test, and node a is the legacy peer.
-pub struct Beside {
+pub struct LegacyFixture {
     pub core: Cluster,
     pub now: Moment,
     pub wake: Moment,
     pub said: Vec<(Moment, Message)>,
     pub events: Vec<Event>,
     pub jobs: Vec<Job>,
-    pub answered: Vec<Answer>,
+    pub answered: Vec<ClusterResponse>,
     pub remembered: Vec<(String, u64, u64)>,
     /// The legacy peer's generation. `number` is its last sequence number.
     pub generation: u64,
     pub number: u64,
 }
 
-pub fn settings() -> Settings {
-    Settings {
+pub fn settings() -> ClusterSettings {
+    ClusterSettings {
         me: name("b"),
         nodes: vec![name("a"), name("b")],
         timing: Timing::new(secs(1), secs(5), secs(10), secs(30)).unwrap(),
@@ -37,7 +37,7 @@ pub fn settings() -> Settings {
         groups: vec![],
         pings: vec![],
         outside: false,
-        pulse: false,
+        host_probe: false,
         continuity: true,
         deadping: std::time::Duration::from_secs(10),
         digest: 7,
@@ -47,16 +47,16 @@ pub fn settings() -> Settings {
     }
 }
 
-pub fn status(state: NodeState) -> Body {
-    Body::Status { state, deadtime_ms: Some(10_000), flow_control: true, beat: None }
+pub fn status(state: NodeState) -> MessageBody {
+    MessageBody::Status { state, deadtime_ms: Some(10_000), flow_control: true, beat: None }
 }
 
-impl Beside {
-    pub fn new() -> Beside {
-        Beside::with(Identity {
+impl LegacyFixture {
+    pub fn new() -> LegacyFixture {
+        LegacyFixture::with(NodeIdentity {
             uuid: OURS,
             generation: Generation(1004),
-            chance: 0,
+            sequence_seed: 0,
             known: vec![],
             unstopped: Default::default(),
             agreed: Default::default(),
@@ -64,17 +64,18 @@ impl Beside {
         })
     }
 
-    pub fn with(identity: Identity) -> Beside {
-        Beside::of(settings(), identity)
+    pub fn with(identity: NodeIdentity) -> LegacyFixture {
+        LegacyFixture::of(settings(), identity)
     }
 
-    pub fn of(settings: Settings, identity: Identity) -> Beside {
+    pub fn of(settings: ClusterSettings, identity: NodeIdentity) -> LegacyFixture {
         let now = Moment::from_ms(1_000_000);
-        let found = settings.groups.iter().map(|g| (g.id, Condition::Stopped)).collect();
+        let found = settings.groups.iter().map(|g| (g.id, GroupCondition::Stopped)).collect();
         let core = Cluster::new(settings, identity, now);
         let (said, events, remembered, jobs, answered) = (vec![], vec![], vec![], vec![], vec![]);
         let (generation, number) = (500, 0);
-        let mut beside = Beside { core, now, wake: now, said, events, jobs, answered, remembered, generation, number };
+        let mut beside =
+            LegacyFixture { core, now, wake: now, said, events, jobs, answered, remembered, generation, number };
         for link in LINKS {
             beside.input(Input::LinkChanged { link: LinkName(link.into()), open: true, why: "open".into() });
         }
@@ -83,10 +84,10 @@ impl Beside {
     }
 
     /// Returns the fixture after the peer has joined with three heartbeats.
-    pub fn joined() -> Beside {
-        let mut beside = Beside::new();
+    pub fn joined() -> LegacyFixture {
+        let mut beside = LegacyFixture::new();
         for state in [NodeState::Init, NodeState::Up, NodeState::Up] {
-            beside.says(status(state));
+            beside.peer_sends(status(state));
         }
         beside
     }
@@ -99,11 +100,11 @@ impl Beside {
                     self.wake = at;
                     return;
                 }
-                Output::Say(message) => self.said.push((self.now, message)),
-                Output::Tell(event) => self.events.push(event),
-                Output::Do(job) => self.jobs.push(job),
+                Output::Send(message) => self.said.push((self.now, message)),
+                Output::Report(event) => self.events.push(event),
+                Output::Run(job) => self.jobs.push(job),
                 Output::Answer { answer, .. } => self.answered.push(answer),
-                Output::RememberPeer { node, generation, sequence, .. } => {
+                Output::PersistPeer { node, generation, sequence, .. } => {
                     self.remembered.push((node.to_string(), generation.0, sequence.0));
                 }
                 _ => {}
@@ -114,7 +115,7 @@ impl Beside {
     /// Advances the time, waking the core whenever it has asked for that.
     pub fn pass(&mut self, span: Duration) {
         let end = self.now + span;
-        while self.wake <= end && !self.core.life.has_ended() {
+        while self.wake <= end && !self.core.incarnation.has_ended() {
             assert!(self.wake > self.now || self.said.len() < 100_000, "it never sleeps");
             self.now = self.now.max(self.wake);
             self.input(Input::Tick);
@@ -126,11 +127,11 @@ impl Beside {
     pub fn pass_beating(&mut self, seconds: u64) {
         for _ in 0..seconds {
             self.pass(secs(1));
-            self.says(status(NodeState::Active));
+            self.peer_sends(status(NodeState::Active));
         }
     }
 
-    pub fn frame(&self, number: u64, body: Body) -> Message {
+    pub fn frame(&self, number: u64, body: MessageBody) -> Message {
         Message {
             from: name("a"),
             uuid: Some(THEIRS),
@@ -142,14 +143,14 @@ impl Beside {
         }
     }
 
-    pub fn hears(&mut self, message: Message) {
-        self.input(Input::Heard { link: LinkName("eth0".into()), message });
+    pub fn receive(&mut self, message: Message) {
+        self.input(Input::Received { link: LinkName("eth0".into()), message });
     }
 
     /// Delivers the peer's next message.
-    pub fn says(&mut self, body: Body) {
+    pub fn peer_sends(&mut self, body: MessageBody) {
         self.number += 1;
-        self.hears(self.frame(self.number, body));
+        self.receive(self.frame(self.number, body));
     }
 
     /// Skips one of the peer's sequence numbers, as if a message was lost.
@@ -158,29 +159,31 @@ impl Beside {
     }
 
     /// Delivers a message without a sequence number, addressed to us.
-    pub fn says_aside(&mut self, body: Body) {
+    pub fn peer_sends_unsequenced(&mut self, body: MessageBody) {
         let mut message = self.frame(0, body);
         message.sequence = None;
         message.to = Some(name("b"));
         message.to_uuid = Some(OURS);
-        self.hears(message);
+        self.receive(message);
     }
 
     /// Takes the messages sent since the last call, except heartbeats and resource reports.
-    pub fn answers(&mut self) -> Vec<Body> {
+    pub fn answers(&mut self) -> Vec<MessageBody> {
         let said = std::mem::take(&mut self.said);
-        let other = |b: &Body| matches!(b, Body::Status { .. } | Body::Starting | Body::Resource { .. });
+        let other = |b: &MessageBody| {
+            matches!(b, MessageBody::Status { .. } | MessageBody::Starting | MessageBody::Resource { .. })
+        };
         said.into_iter().map(|(_, m)| m.body).filter(|b| !other(b)).collect()
     }
 
     pub fn acks(&mut self) -> Vec<u64> {
-        let number = |b: Body| if let Body::Ack { sequence } = b { Some(sequence.0) } else { None };
+        let number = |b: MessageBody| if let MessageBody::Ack { sequence } = b { Some(sequence.0) } else { None };
         self.answers().into_iter().filter_map(number).collect()
     }
 
     pub fn requests(&mut self) -> Vec<u64> {
-        let number = |b: Body| match b {
-            Body::Rexmit { first, last } if first == last => Some(first.0),
+        let number = |b: MessageBody| match b {
+            MessageBody::Rexmit { first, last } if first == last => Some(first.0),
             _ => None,
         };
         self.answers().into_iter().filter_map(number).collect()
@@ -188,10 +191,10 @@ impl Beside {
 
     /// Returns the heartbeats that the core has sent, oldest first.
     pub fn beats(&self) -> Vec<&Message> {
-        self.said.iter().map(|(_, m)| m).filter(|m| matches!(m.body, Body::Status { .. })).collect()
+        self.said.iter().map(|(_, m)| m).filter(|m| matches!(m.body, MessageBody::Status { .. })).collect()
     }
 
-    pub fn told(&self, matches: impl Fn(&Event) -> bool) -> usize {
+    pub fn count_events(&self, matches: impl Fn(&Event) -> bool) -> usize {
         self.events.iter().filter(|e| matches(e)).count()
     }
 }

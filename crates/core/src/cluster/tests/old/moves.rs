@@ -1,15 +1,15 @@
 //! Tests of moves to and from a legacy peer, caused by an operator, a carrier loss or a failed start.
 
 use super::*;
-use crate::{Answer, Ask, AskId, Which};
+use crate::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
 
-fn asked(b: &mut Beside, ask: Ask) {
-    b.input(Input::Asked { id: AskId(7), ask });
+fn asked(b: &mut LegacyFixture, ask: ClusterRequest) {
+    b.input(Input::Requested { id: RequestId(7), ask });
 }
 
-fn refused(b: &Beside) -> String {
+fn refused(b: &LegacyFixture) -> String {
     match b.answered.last() {
-        Some(Answer::Refused { why }) => why.clone(),
+        Some(ClusterResponse::Refused { why }) => why.clone(),
         other => panic!("{other:?}"),
     }
 }
@@ -17,19 +17,19 @@ fn refused(b: &Beside) -> String {
 #[test]
 fn standby_is_answered_when_the_other_side_has_it() {
     let mut b = settled(Failback::Off);
-    asked(&mut b, Ask::Standby { which: Which::All });
-    assert_eq!(b.resources(), [ask(Hold::All, "me")]);
-    b.says(ask(Hold::All, "other"));
+    asked(&mut b, ClusterRequest::Standby { which: GroupSelection::All });
+    assert_eq!(b.resources(), [ask(LegacyGroupSet::All, "me")]);
+    b.peer_sends(ask(LegacyGroupSet::All, "other"));
     assert_eq!(b.work(), [(JobKind::Stop, MINE)]);
     assert_eq!(b.answered, []);
     // Heartbeat sends these two messages in reverse order.
-    let done = b.frame(b.number + 1, ask(Hold::All, "done"));
-    let held = b.frame(b.number + 2, report(Hold::All, true));
+    let done = b.frame(b.number + 1, ask(LegacyGroupSet::All, "done"));
+    let held = b.frame(b.number + 2, report(LegacyGroupSet::All, true));
     b.number += 2;
-    b.hears(held);
-    b.hears(done);
-    assert_eq!(b.answered, [Answer::Done { said: format!("{MINE} runs on a") }]);
-    assert_eq!(b.resources().last(), Some(&report(Hold::None, true)));
+    b.receive(held);
+    b.receive(done);
+    assert_eq!(b.answered, [ClusterResponse::Done { said: format!("{MINE} runs on a") }]);
+    assert_eq!(b.resources().last(), Some(&report(LegacyGroupSet::None, true)));
     b.pass_beating(60);
     assert_eq!(b.work(), []);
 }
@@ -37,25 +37,25 @@ fn standby_is_answered_when_the_other_side_has_it() {
 #[test]
 fn a_service_that_takes_long_is_waited_for_as_long_as_it_is_worked_on() {
     let mut b = settled(Failback::Off);
-    asked(&mut b, Ask::Standby { which: Which::All });
-    b.says(ask(Hold::All, "other"));
+    asked(&mut b, ClusterRequest::Standby { which: GroupSelection::All });
+    b.peer_sends(ask(LegacyGroupSet::All, "other"));
     b.pass_beating(900);
     assert_eq!(b.answered, [], "it is being stopped");
     b.work();
-    b.says(ask(Hold::All, "done"));
-    b.says(report(Hold::All, true));
-    assert_eq!(b.answered, [Answer::Done { said: format!("{MINE} runs on a") }]);
+    b.peer_sends(ask(LegacyGroupSet::All, "done"));
+    b.peer_sends(report(LegacyGroupSet::All, true));
+    assert_eq!(b.answered, [ClusterResponse::Done { said: format!("{MINE} runs on a") }]);
 }
 
 #[test]
 fn a_request_that_nobody_answers_changes_nothing_and_says_so() {
     let mut b = settled(Failback::Off);
-    asked(&mut b, Ask::Standby { which: Which::Local });
+    asked(&mut b, ClusterRequest::Standby { which: GroupSelection::Local });
     b.pass_beating(11);
     assert!(refused(&b).contains("nothing has changed"), "{:?}", b.answered);
     assert!(b.runs(MINE));
-    asked(&mut b, Ask::Takeover { which: Which::Foreign });
-    assert_eq!(b.resources().last(), Some(&Body::Takeover { hold: Hold::Foreign }));
+    asked(&mut b, ClusterRequest::Takeover { which: GroupSelection::Foreign });
+    assert_eq!(b.resources().last(), Some(&MessageBody::Takeover { hold: LegacyGroupSet::Foreign }));
     b.pass_beating(11);
     assert!(refused(&b).contains("did not release the group"), "{:?}", b.answered);
 }
@@ -63,43 +63,43 @@ fn a_request_that_nobody_answers_changes_nothing_and_says_so() {
 #[test]
 fn takeover_has_it_go_standby_and_waits_until_the_group_runs_here() {
     let mut b = settled(Failback::Off);
-    asked(&mut b, Ask::Takeover { which: Which::All });
-    assert_eq!(b.resources(), [Body::Takeover { hold: Hold::All }]);
-    b.says(ask(Hold::All, "me"));
-    assert_eq!(b.resources(), [ask(Hold::All, "other")]);
-    b.says(report(Hold::None, false));
-    b.says(ask(Hold::All, "done"));
+    asked(&mut b, ClusterRequest::Takeover { which: GroupSelection::All });
+    assert_eq!(b.resources(), [MessageBody::Takeover { hold: LegacyGroupSet::All }]);
+    b.peer_sends(ask(LegacyGroupSet::All, "me"));
+    assert_eq!(b.resources(), [ask(LegacyGroupSet::All, "other")]);
+    b.peer_sends(report(LegacyGroupSet::None, false));
+    b.peer_sends(ask(LegacyGroupSet::All, "done"));
     assert_eq!(b.answered, []);
     assert_eq!(b.work(), [(JobKind::Start, THEIRS)]);
-    assert_eq!(b.answered, [Answer::Done { said: format!("{THEIRS} runs on b") }]);
+    assert_eq!(b.answered, [ClusterResponse::Done { said: format!("{THEIRS} runs on b") }]);
 }
 
 #[test]
-fn its_takeover_makes_us_go_standby_with_the_word_turned() {
+fn peers_takeover_of_foreign_groups_offers_our_local_groups() {
     let mut b = settled(Failback::Off);
-    b.says(Body::Takeover { hold: Hold::Foreign });
-    assert_eq!(b.resources(), [ask(Hold::Local, "me")]);
+    b.peer_sends(MessageBody::Takeover { hold: LegacyGroupSet::Foreign });
+    assert_eq!(b.resources(), [ask(LegacyGroupSet::Local, "me")]);
 }
 
 #[test]
 fn a_single_group_moves_where_it_is_its_whole_half() {
     let mut b = settled(Failback::Off);
-    asked(&mut b, Ask::Move { group: MINE.into(), node: name("a") });
-    assert_eq!(b.resources(), [ask(Hold::Local, "me")]);
+    asked(&mut b, ClusterRequest::Move { group: MINE.into(), node: name("a") });
+    assert_eq!(b.resources(), [ask(LegacyGroupSet::Local, "me")]);
 }
 
 #[test]
 fn what_could_not_be_stopped_here_keeps_nothing_else_from_coming() {
     let mut b = pair(Failback::Off);
     b.meets();
-    b.says(report(Hold::All, true));
+    b.peer_sends(report(LegacyGroupSet::All, true));
     b.input(Input::HandsDown);
-    let found = [(THEIRS, crate::Condition::Partial), (MINE, crate::Condition::Stopped)];
+    let found = [(THEIRS, crate::GroupCondition::Partial), (MINE, crate::GroupCondition::Stopped)];
     b.input(Input::HandsUp { found: found.map(|(key, found)| (GroupId::of_key(key), found)).into() });
     let job = b.jobs.remove(0);
-    let outcome = Outcome::Stuck { why: "umount: busy".into() };
+    let outcome = JobOutcome::Stuck { why: "umount: busy".into() };
     b.input(Input::JobDone { id: job.id, group: job.group, outcome });
-    asked(&mut b, Ask::Takeover { which: Which::All });
+    asked(&mut b, ClusterRequest::Takeover { which: GroupSelection::All });
     assert_eq!(b.answered, []);
 }
 
@@ -112,30 +112,30 @@ fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_
         key: "a-other".into(),
         ..b.core.groups[0].settings.clone()
     };
-    b.core.groups.push(crate::group::Group::new(other, None, b.core.clock.now));
+    b.core.groups.push(crate::group::ManagedGroup::new(other, None, b.core.clock.now));
     b.input(Input::HandsDown);
     let found = [
-        (THEIRS, crate::Condition::Running),
-        (MINE, crate::Condition::Running),
-        ("a-other", crate::Condition::Stopped),
+        (THEIRS, crate::GroupCondition::Running),
+        (MINE, crate::GroupCondition::Running),
+        ("a-other", crate::GroupCondition::Stopped),
     ];
     b.input(Input::HandsUp { found: found.map(|(key, found)| (GroupId::of_key(key), found)).into() });
     b.work();
     assert!(b.runs("a-other"));
     b.returns();
-    b.says(ask(Hold::Foreign, "other"));
+    b.peer_sends(ask(LegacyGroupSet::Foreign, "other"));
     let jobs = std::mem::take(&mut b.jobs);
     assert_eq!(jobs.len(), 2);
     for job in jobs {
         let stuck = job.group == GroupId::of_key(THEIRS);
-        let outcome = if stuck { Outcome::Stuck { why: "umount: busy".into() } } else { Outcome::Done };
+        let outcome = if stuck { JobOutcome::Stuck { why: "umount: busy".into() } } else { JobOutcome::Done };
         b.input(Input::JobDone { id: job.id, group: job.group, outcome });
     }
     b.work();
-    assert!(b.runs("a-other") && !b.resources().contains(&ask(Hold::Foreign, "done")));
+    assert!(b.runs("a-other") && !b.resources().contains(&ask(LegacyGroupSet::Foreign, "done")));
     b.pass_beating(600);
     assert_eq!((b.work(), b.runs("a-other")), (vec![], true), "it is not offered again");
-    asked(&mut b, Ask::Standby { which: Which::Foreign });
+    asked(&mut b, ClusterRequest::Standby { which: GroupSelection::Foreign });
     assert!(refused(&b).contains("failed to stop on this node"));
 }
 
@@ -143,21 +143,21 @@ fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_
 fn legacy_mode_knows_no_standby() {
     let mut b = pair(Failback::Legacy);
     b.meets();
-    b.says(Body::IpRequestReply { key: MINE.into(), we_own: false, ok: true });
+    b.peer_sends(MessageBody::IpRequestReply { key: MINE.into(), we_own: false, ok: true });
     b.work();
-    asked(&mut b, Ask::Standby { which: Which::All });
+    asked(&mut b, ClusterRequest::Standby { which: GroupSelection::All });
     assert!(refused(&b).contains("legacy"));
 }
 
 #[test]
-fn a_lost_cable_gives_the_half_away_and_fetches_it_back_when_it_is_mended() {
+fn carrier_loss_moves_the_local_groups_until_the_carrier_returns() {
     let mut b = settled(Failback::On);
     b.input(Input::CarrierChanged { interface: "eth0".into(), carrier: false });
-    assert_eq!(b.resources(), [ask(Hold::Local, "me")]);
-    b.says(ask(Hold::Local, "other"));
+    assert_eq!(b.resources(), [ask(LegacyGroupSet::Local, "me")]);
+    b.peer_sends(ask(LegacyGroupSet::Local, "other"));
     b.work();
-    b.says(ask(Hold::Local, "done"));
-    b.says(report(Hold::All, true));
+    b.peer_sends(ask(LegacyGroupSet::Local, "done"));
+    b.peer_sends(report(LegacyGroupSet::All, true));
     b.pass_beating(60);
     assert_eq!(b.work(), []);
     b.resources();
@@ -165,9 +165,9 @@ fn a_lost_cable_gives_the_half_away_and_fetches_it_back_when_it_is_mended() {
     b.pass_beating(9);
     assert_eq!(b.resources(), [], "not before a whole deadtime");
     b.pass_beating(2);
-    assert_eq!(b.resources(), [Body::Takeover { hold: Hold::Local }]);
-    b.says(ask(Hold::Foreign, "me"));
-    b.says(ask(Hold::Foreign, "done"));
+    assert_eq!(b.resources(), [MessageBody::Takeover { hold: LegacyGroupSet::Local }]);
+    b.peer_sends(ask(LegacyGroupSet::Foreign, "me"));
+    b.peer_sends(ask(LegacyGroupSet::Foreign, "done"));
     assert_eq!(b.work(), [(JobKind::Start, MINE)]);
     b.pass_beating(60);
     assert_eq!(b.work(), []);
@@ -179,21 +179,25 @@ fn without_a_cable_we_do_not_offer_to_take() {
     b.input(Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     b.pass_beating(11);
     b.resources();
-    b.says(ask(Hold::All, "me"));
-    assert!(!b.resources().contains(&ask(Hold::All, "other")));
+    b.peer_sends(ask(LegacyGroupSet::All, "me"));
+    assert!(!b.resources().contains(&ask(LegacyGroupSet::All, "other")));
 }
 
 #[test]
 fn a_group_that_fails_here_is_offered_and_no_longer_claimed() {
     let mut b = pair(Failback::Off);
     b.meets();
-    b.says(report(Hold::None, false));
+    b.peer_sends(report(LegacyGroupSet::None, false));
     let job = b.jobs.remove(0);
-    b.input(Input::JobDone { id: job.id, group: job.group, outcome: Outcome::Failed { why: "no such thing".into() } });
-    b.says(report(Hold::Local, true));
+    b.input(Input::JobDone {
+        id: job.id,
+        group: job.group,
+        outcome: JobOutcome::Failed { why: "no such thing".into() },
+    });
+    b.peer_sends(report(LegacyGroupSet::Local, true));
     let said = b.resources();
-    assert!(said.contains(&report(Hold::None, true)), "{said:?}");
-    assert_eq!(said.last(), Some(&ask(Hold::Local, "me")));
+    assert!(said.contains(&report(LegacyGroupSet::None, true)), "{said:?}");
+    assert_eq!(said.last(), Some(&ask(LegacyGroupSet::Local, "me")));
 }
 
 #[test]
@@ -201,7 +205,7 @@ fn an_offer_that_is_never_answered_is_repeated_ever_more_rarely() {
     let mut b = settled(Failback::Off);
     b.input(Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     b.pass_beating(3600);
-    let offers = b.resources().iter().filter(|said| **said == ask(Hold::Local, "me")).count();
+    let offers = b.resources().iter().filter(|said| **said == ask(LegacyGroupSet::Local, "me")).count();
     assert!((8..=12).contains(&offers), "{offers} in an hour");
     assert!(b.runs(MINE));
 }
@@ -210,45 +214,45 @@ fn an_offer_that_is_never_answered_is_repeated_ever_more_rarely() {
 fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
     let mut b = pair(Failback::Legacy);
     for state in [NodeState::Init, NodeState::Up, NodeState::Active] {
-        b.says(status(state));
+        b.peer_sends(status(state));
     }
     b.proves_itself();
     let key = || MINE.to_owned();
-    assert_eq!(b.resources(), [Body::IpRequest { key: key() }]);
+    assert_eq!(b.resources(), [MessageBody::IpRequest { key: key() }]);
     assert_eq!(b.work(), []);
-    b.says(Body::IpRequestReply { key: key(), we_own: false, ok: true });
+    b.peer_sends(MessageBody::IpRequestReply { key: key(), we_own: false, ok: true });
     assert_eq!(b.work(), [(JobKind::Start, MINE)]);
     // The peer requests its own group, which does not run here, so the response is immediate.
     let theirs = || THEIRS.to_owned();
-    b.says(Body::IpRequest { key: theirs() });
-    assert_eq!(b.resources(), [Body::IpRequestReply { key: theirs(), we_own: false, ok: true }]);
-    asked(&mut b, Ask::Status);
-    let Some(Answer::Status(status)) = b.answered.last() else { panic!("no status") };
+    b.peer_sends(MessageBody::IpRequest { key: theirs() });
+    assert_eq!(b.resources(), [MessageBody::IpRequestReply { key: theirs(), we_own: false, ok: true }]);
+    asked(&mut b, ClusterRequest::Status);
+    let Some(ClusterResponse::Status(status)) = b.answered.last() else { panic!("no status") };
     let owners: Vec<_> = status.groups.iter().map(|g| g.owners.clone()).collect();
     assert_eq!(owners, [[name("a")], [name("b")]]);
     // A request for a group whose home is this node is ignored.
-    b.says(Body::IpRequest { key: key() });
+    b.peer_sends(MessageBody::IpRequest { key: key() });
     assert_eq!((b.work(), b.resources()), (vec![], vec![]));
     b.dies();
     (b.generation, b.number) = (501, 0);
     b.meets();
-    b.says(Body::IpRequest { key: theirs() });
+    b.peer_sends(MessageBody::IpRequest { key: theirs() });
     assert_eq!(b.work(), [(JobKind::Stop, THEIRS)]);
-    assert_eq!(b.resources(), [Body::IpRequestReply { key: theirs(), we_own: true, ok: true }]);
+    assert_eq!(b.resources(), [MessageBody::IpRequestReply { key: theirs(), we_own: true, ok: true }]);
     assert!(b.runs(MINE) && !b.runs(THEIRS));
 }
 
 #[test]
 fn legacy_on_one_side_alone_is_told_once_and_nothing_is_given_for_it() {
-    let told = |b: &Beside| b.told(|e| matches!(e, crate::Event::ConfigurationDiffers { .. }));
+    let told = |b: &LegacyFixture| b.count_events(|e| matches!(e, crate::Event::ConfigurationDiffers { .. }));
     let mut b = settled(Failback::On);
     for _ in 0..3 {
-        b.says(Body::IpRequest { key: MINE.into() });
-        b.says(status(NodeState::Active));
+        b.peer_sends(MessageBody::IpRequest { key: MINE.into() });
+        b.peer_sends(status(NodeState::Active));
     }
     assert_eq!((told(&b), b.work()), (1, vec![]));
     let mut b = pair(Failback::Legacy);
     b.meets();
-    b.says(report(Hold::All, true));
+    b.peer_sends(report(LegacyGroupSet::All, true));
     assert_eq!((told(&b), b.work()), (1, vec![]));
 }

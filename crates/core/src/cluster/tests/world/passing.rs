@@ -1,19 +1,19 @@
 //! Advances the simulated cluster from event to event, and measures outages and split brains.
 
-use super::{Happening, World, name, secs};
+use super::{QueuedEvent, TestCluster, name, secs};
 use crate::cluster::Cluster;
 use crate::{
-    Body, ClaimState, Condition, Event, Input, Job, JobKind, Message, Moment, NodeName, Outcome, Outsider, Refusal,
-    Reply, Wire,
+    ArpProbeResult, ClaimState, Event, ExternalHost, GroupCondition, Input, Job, JobKind, JobOutcome, Message,
+    MessageBody, Moment, NetworkResponse, NodeName, RejectReason,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-impl World {
+impl TestCluster {
     /// Returns a settled cluster in which a runs the group.
-    pub fn settled(names: &[&str]) -> World {
-        let mut world = World::new(names);
+    pub fn settled(names: &[&str]) -> TestCluster {
+        let mut world = TestCluster::new(names);
         world.settle(secs(30));
         world
     }
@@ -37,7 +37,7 @@ impl World {
     }
 
     /// Runs until the condition holds; fails after `limit`.
-    pub fn until(&mut self, limit: Duration, what: &str, condition: impl Fn(&World) -> bool) -> Duration {
+    pub fn until(&mut self, limit: Duration, what: &str, condition: impl Fn(&TestCluster) -> bool) -> Duration {
         let begin = self.now;
         let end = begin + limit;
         while !condition(self) {
@@ -70,27 +70,27 @@ impl World {
         let last = (self.now, self.count);
         while let Some(due) = self.queue.first_entry().filter(|next| *next.key() <= last) {
             match due.remove() {
-                Happening::Arrive { to, generation, link, message } if self.nodes[&to].generation == generation => {
+                QueuedEvent::Arrive { to, generation, link, message } if self.nodes[&to].generation == generation => {
                     let wrong = |node: &NodeName| self.wrong_key.contains(node);
                     let input = if wrong(&to) == wrong(&message.from) {
-                        Input::Heard { link, message }
+                        Input::Received { link, message }
                     } else {
-                        Input::Refused { link, node: message.from, why: Refusal::Key, placed: self.placed }
+                        Input::Refused { link, node: message.from, why: RejectReason::Key, placed: self.placed }
                     };
                     self.give(&to, input);
                 }
-                Happening::Job { node, generation, job } if self.nodes[&node].generation == generation => {
+                QueuedEvent::Job { node, generation, job } if self.nodes[&node].generation == generation => {
                     self.finish(&node, &job);
                 }
-                Happening::Probed { node, generation, group } if self.nodes[&node].generation == generation => {
+                QueuedEvent::Probed { node, generation, group } if self.nodes[&node].generation == generation => {
                     if let Some(wire) = self.answer_of_wire(&node) {
-                        self.give(&node, Input::Reply(Reply::Probed { group, wire }));
+                        self.give(&node, Input::Reply(NetworkResponse::Probed { group, wire }));
                     }
                 }
-                Happening::Examined { by, node, pulse } => {
-                    self.give(&by, Input::Reply(Reply::Examined { node, pulse }));
+                QueuedEvent::Examined { by, node, result: pulse } => {
+                    self.give(&by, Input::Reply(NetworkResponse::HostChecked { node, result: pulse }));
                 }
-                Happening::Looked { by } => self.look_around(by),
+                QueuedEvent::Looked { by } => self.look_around(by),
                 _ => {}
             }
         }
@@ -102,7 +102,7 @@ impl World {
 
     /// Delivers the probe results of a router and a neighbour on each interface, once a second.
     fn look_around(&mut self, by: NodeName) {
-        let host = |id, router, silent: &BTreeSet<NodeName>| Outsider {
+        let host = |id, router, silent: &BTreeSet<NodeName>| ExternalHost {
             id,
             address: format!("192.0.2.{id}"),
             router,
@@ -111,20 +111,27 @@ impl World {
         let hosts = vec![host(1, true, &self.unrouted), host(2, false, &self.unseen)];
         let looks = self.nodes[&by].looks.clone();
         for interface in &looks {
-            self.give(&by, Input::Reply(Reply::Outside { interface: interface.clone(), hosts: hosts.clone() }));
+            self.give(
+                &by,
+                Input::Reply(NetworkResponse::Outside { interface: interface.clone(), hosts: hosts.clone() }),
+            );
         }
         if !looks.is_empty() {
-            self.push(self.now + secs(1), Happening::Looked { by });
+            self.push(self.now + secs(1), QueuedEvent::Looked { by });
         }
     }
 
-    fn answer_of_wire(&self, asking: &NodeName) -> Option<Wire> {
+    fn answer_of_wire(&self, asking: &NodeName) -> Option<ArpProbeResult> {
         if self.renamed.is_empty() {
-            return self.wire.clone();
+            return self.arp_result.clone();
         }
         let by =
             self.nodes.iter().find(|(name, other)| *name != asking && other.runs).map(|(name, _)| name.to_string());
-        Some(by.map_or(Wire::Silent, |by| Wire::Answered { address: "192.0.2.36".into(), by, serves: None }))
+        Some(by.map_or(ArpProbeResult::Silent, |by| ArpProbeResult::Answered {
+            address: "192.0.2.36".into(),
+            by,
+            serves: None,
+        }))
     }
 
     fn wake(&mut self, me: &NodeName) {
@@ -155,87 +162,91 @@ impl World {
             JobKind::Start | JobKind::Warm if node.broken => {
                 node.runs = false;
                 node.warm = false;
-                Outcome::Failed { why: "apache2: exit code 1".into() }
+                JobOutcome::Failed { why: "apache2: exit code 1".into() }
             }
             JobKind::Start => {
                 node.starts += 1;
                 node.warm = true;
-                Outcome::Done
+                JobOutcome::Done
             }
             JobKind::Stop | JobKind::Yield | JobKind::Cool if node.stuck => {
-                Outcome::Stuck { why: "apache2: does not stop".into() }
+                JobOutcome::Stuck { why: "apache2: does not stop".into() }
             }
             JobKind::Stop | JobKind::Yield => {
                 node.stops += 1;
                 node.runs = false;
                 node.warm &= job.kind == JobKind::Yield;
-                Outcome::Done
+                JobOutcome::Done
             }
             JobKind::Warm => {
                 node.warmed += 1;
                 node.warm = true;
-                Outcome::Done
+                JobOutcome::Done
             }
             JobKind::Cool => {
                 node.warm = false;
-                Outcome::Done
+                JobOutcome::Done
             }
-            JobKind::Inspect => Outcome::Found(if node.runs { Condition::Running } else { Condition::Stopped }),
+            JobKind::Inspect => {
+                JobOutcome::Found(if node.runs { GroupCondition::Running } else { GroupCondition::Stopped })
+            }
             JobKind::Announce => {
                 self.announced += 1;
-                Outcome::Done
+                JobOutcome::Done
             }
         };
         self.give(me, Input::JobDone { id: job.id, group: job.group, outcome });
     }
 }
 
-impl World {
+impl TestCluster {
     pub fn core(&self, text: &str) -> &Cluster {
         self.nodes[&name(text)].core.as_ref().unwrap()
     }
 
-    pub fn node(&mut self, text: &str) -> &mut super::Node {
+    pub fn node(&mut self, text: &str) -> &mut super::TestNode {
         self.nodes.get_mut(&name(text)).unwrap()
     }
 
-    pub fn status(&mut self, text: &str) -> crate::Status {
-        let id = self.ask(text, crate::Ask::Status);
-        let Some(crate::Answer::Status(status)) = self.answer(text, id) else { panic!("no status") };
+    pub fn status(&mut self, text: &str) -> crate::ClusterStatus {
+        let id = self.ask(text, crate::ClusterRequest::Status);
+        let Some(crate::ClusterResponse::Status(status)) = self.answer(text, id) else { panic!("no status") };
         (**status).clone()
     }
 
-    pub fn holders(&self) -> Vec<&str> {
+    pub fn active_nodes(&self) -> Vec<&str> {
         self.nodes.iter().filter(|(_, n)| n.runs).map(|(k, _)| k.as_str()).collect()
     }
 
     pub fn here(&self, text: &str) -> ClaimState {
-        self.nodes[&name(text)].core.as_ref().unwrap().groups[0].here()
+        self.nodes[&name(text)].core.as_ref().unwrap().groups[0].claim_state()
     }
 
     pub fn serves(&self, text: &str) -> bool {
-        self.nodes[&name(text)].core.is_some() && self.here(text) == ClaimState::Running && self.holders() == [text]
+        self.nodes[&name(text)].core.is_some()
+            && self.here(text) == ClaimState::Running
+            && self.active_nodes() == [text]
     }
 
     /// Returns the send times of a node's messages.
-    pub fn said(&self, text: &str) -> Vec<Moment> {
+    pub fn send_times(&self, text: &str) -> Vec<Moment> {
         self.nodes[&name(text)].said.clone()
     }
 
-    pub fn told(&self, text: &str, matches: impl Fn(&Event) -> bool) -> usize {
+    pub fn count_events(&self, text: &str, matches: impl Fn(&Event) -> bool) -> usize {
         self.nodes[&name(text)].events.iter().filter(|(_, e)| matches(e)).count()
     }
 }
 
 /// Rewrites a heartbeat as a version without planned restarts would send it. That version acknowledges messages of any
 /// kind.
-pub fn in_earlier_words(message: &Message, speaker: &Cluster) -> Message {
+pub fn as_first_version(message: &Message, speaker: &Cluster) -> Message {
     let mut message = message.clone();
-    if let Body::Status { beat: Some(beat), .. } = &mut message.body {
+    if let MessageBody::Status { beat: Some(beat), .. } = &mut message.body {
         let beat = Arc::make_mut(beat);
         (beat.version, beat.back_within_ms, beat.waits, beat.maintenance) = (1, None, Vec::new(), None);
-        for hears in &mut beat.hears {
-            hears.sequence = hears.sequence.max(speaker.peers[&hears.node].life.series.last());
+        for hears in &mut beat.acks {
+            hears.sequence = hears.sequence.max(speaker.peers[&hears.node].incarnation.window.last());
         }
     }
     message

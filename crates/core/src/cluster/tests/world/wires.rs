@@ -1,9 +1,9 @@
 //! Network faults of the simulated cluster: carrier loss and partitions.
 
-use super::{LINKS, World, name};
+use super::{LINKS, TestCluster, name};
 use crate::{Input, NodeName};
 
-impl World {
+impl TestCluster {
     pub fn carrier(&mut self, text: &str, carrier: bool) {
         let others: Vec<NodeName> = self.nodes.keys().filter(|n| **n != name(text)).cloned().collect();
         for other in others {

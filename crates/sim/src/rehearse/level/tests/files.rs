@@ -1,7 +1,7 @@
 //! Generates configurations from a seed, to compare the rule with the rehearsal.
 
-use crate::random::Random;
-use systole_config::{Configuration, Reading, SourceFile, Sources, Surroundings, read};
+use crate::random::SeededRandom;
+use systole_config::{ConfigSources, Configuration, HostFacts, ParseResult, SourceFile, read};
 
 const NODES: [&str; 5] = ["ada", "bob", "cyd", "dan", "eve"];
 /// Address lifetimes that end well before deadtime, just before it, and after it; and times that allow no lifetime.
@@ -49,13 +49,13 @@ pub(super) enum Uncounted {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Files {
+pub(super) struct GeneratedFiles {
     pub(super) ha_cf: String,
     haresources: String,
     pub(super) uncounted: Option<Uncounted>,
 }
 
-fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+fn pick<T: Copy>(random: &mut SeededRandom, choices: &[T]) -> T {
     choices[random.index(choices.len())]
 }
 
@@ -63,9 +63,9 @@ fn fences(nodes: &[&str]) -> String {
     nodes.iter().map(|node| format!("#@ fence {node} fence_redfish ip=192.0.2.9\n")).collect()
 }
 
-impl Files {
-    pub(super) fn drawn(seed: u64) -> Files {
-        let random = &mut Random::new(seed);
+impl GeneratedFiles {
+    pub(super) fn drawn(seed: u64) -> GeneratedFiles {
+        let random = &mut SeededRandom::new(seed);
         let nodes = &NODES[..pick(random, &[2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 4, 5])];
         let pair = nodes.len() == 2;
         let timing = pick(random, &TIMINGS);
@@ -81,7 +81,7 @@ impl Files {
         }
         lines.extend(OPTIONS.iter().filter(|(_, chance)| random.chance(*chance)).map(|(line, _)| (*line).to_owned()));
         let haresources: String = (0..pick(random, &[1, 1, 2])).map(|number| group(random, number, nodes)).collect();
-        let mut files = Files { ha_cf: lines.join("\n") + "\n", haresources, uncounted: None };
+        let mut files = GeneratedFiles { ha_cf: lines.join("\n") + "\n", haresources, uncounted: None };
         if files.has_shared_disk() && random.chance(600) {
             files.ha_cf += &fences(nodes);
         } else if pair && random.chance(200) {
@@ -94,7 +94,7 @@ impl Files {
         self.haresources.contains("Filesystem")
     }
 
-    fn add_uncounted(&mut self, random: &mut Random) {
+    fn add_uncounted(&mut self, random: &mut SeededRandom) {
         use Uncounted::{FencesWithoutDisk, LateExpiry, Leader, OneFence, SlowLink};
         let uncounted = pick(random, &[FencesWithoutDisk, OneFence, Leader, SlowLink, LateExpiry]);
         match uncounted {
@@ -118,25 +118,25 @@ impl Files {
         self.reading().diagnostics.iter().any(|diagnostic| diagnostic.code == "short-lease")
     }
 
-    fn reading(&self) -> Reading {
+    fn reading(&self) -> ParseResult {
         let file = |name: &str, text: &str| {
             Ok(SourceFile { path: name.into(), text: text.as_bytes().to_vec().into(), mode: 0o600, uid: 0 })
         };
-        let sources = Sources {
+        let sources = ConfigSources {
             ha_cf: file("ha.cf", &self.ha_cf),
             haresources: file("haresources", &self.haresources),
             authkeys: file("authkeys", "auth 1\n1 sha1 a-key-that-protects-nothing\n"),
         };
-        let mut around = Surroundings { uname: NODES[0].into(), ..Surroundings::default() };
+        let mut around = HostFacts { uname: NODES[0].into(), ..HostFacts::default() };
         let script = |name: &str| (name.to_owned(), format!("/usr/lib/systole/resource.d/{name}").into());
         around.catalogue.shipped = ["drbd", "drbddisk", "Filesystem", "mysql", "job"].map(script).into();
-        around.catalogue.copies = [script("drbd").1].into();
+        around.catalogue.replica_scripts = [script("drbd").1].into();
         read(&sources, &around)
     }
 }
 
 /// One line of haresources, with its options.
-fn group(random: &mut Random, number: usize, nodes: &[&str]) -> String {
+fn group(random: &mut SeededRandom, number: usize, nodes: &[&str]) -> String {
     let addresses =
         ["192.0.2.1N/24/eth0", "192.0.2.1N/24/eth0", "192.0.2.1N", "192.0.2.1N/24/eth0 198.51.100.1N/24/eth1"];
     let first = if random.chance(120) { "job::N" } else { pick(random, &addresses) };
@@ -149,7 +149,7 @@ fn group(random: &mut Random, number: usize, nodes: &[&str]) -> String {
     format!("{home} {first} {data}\n{pinned}").replace('N', &number.to_string())
 }
 
-impl std::fmt::Display for Files {
+impl std::fmt::Display for GeneratedFiles {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "\n{}\n{}", self.ha_cf, self.haresources)
     }

@@ -1,20 +1,20 @@
 //! Reads a snapshot back.
 
-use super::{Exception, Snapshot, Stream, Unsupported};
+use super::{CoreSnapshot, Exception, SnapshotStream, UnsupportedState};
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeSeed, Visitor};
 
-type Read<T> = Result<T, Unsupported>;
+type SnapshotResult<T> = Result<T, UnsupportedState>;
 
 /// The unread part of a stream.
-struct Rest<'de> {
+struct UnreadStream<'de> {
     shape: &'de [u8],
     numbers: &'de [u64],
 }
 
-pub(super) struct Reader<'de> {
-    current: Rest<'de>,
-    other: Rest<'de>,
+pub(super) struct SnapshotReader<'de> {
+    current: UnreadStream<'de>,
+    other: UnreadStream<'de>,
     exceptions: &'de [(usize, Exception)],
     /// The number of fields read so far.
     fields: usize,
@@ -22,17 +22,17 @@ pub(super) struct Reader<'de> {
 
 /// The elements of a sequence, a tuple or a map.
 struct Elements<'a, 'de> {
-    reader: &'a mut Reader<'de>,
+    reader: &'a mut SnapshotReader<'de>,
     left: usize,
 }
 
 /// The fields of a struct. One that was skipped in writing gets its default.
-struct Fields<'a, 'de>(&'a mut Reader<'de>);
+struct FieldReader<'a, 'de>(&'a mut SnapshotReader<'de>);
 
-impl<'de> Reader<'de> {
-    pub(super) fn new(snapshot: &'de Snapshot) -> Reader<'de> {
-        let rest = |stream: &'de Stream| Rest { shape: &stream.shape, numbers: &stream.numbers };
-        Reader {
+impl<'de> SnapshotReader<'de> {
+    pub(super) fn new(snapshot: &'de CoreSnapshot) -> SnapshotReader<'de> {
+        let rest = |stream: &'de SnapshotStream| UnreadStream { shape: &stream.shape, numbers: &stream.numbers };
+        SnapshotReader {
             current: rest(&snapshot.state),
             other: rest(&snapshot.log),
             exceptions: &snapshot.exceptions,
@@ -40,37 +40,37 @@ impl<'de> Reader<'de> {
         }
     }
 
-    fn byte(&mut self) -> Read<u8> {
-        let [byte, rest @ ..] = self.current.shape else { return Err(Unsupported) };
+    fn byte(&mut self) -> SnapshotResult<u8> {
+        let [byte, rest @ ..] = self.current.shape else { return Err(UnsupportedState) };
         self.current.shape = rest;
         Ok(*byte)
     }
 
-    fn number(&mut self) -> Read<u64> {
-        let [number, rest @ ..] = self.current.numbers else { return Err(Unsupported) };
+    fn number(&mut self) -> SnapshotResult<u64> {
+        let [number, rest @ ..] = self.current.numbers else { return Err(UnsupportedState) };
         self.current.numbers = rest;
         Ok(*number)
     }
 
-    fn count(&mut self) -> Read<usize> {
+    fn count(&mut self) -> SnapshotResult<usize> {
         let small = self.byte()?;
         if small < u8::MAX {
             return Ok(small.into());
         }
-        let (bytes, rest) = self.current.shape.split_first_chunk().ok_or(Unsupported)?;
+        let (bytes, rest) = self.current.shape.split_first_chunk().ok_or(UnsupportedState)?;
         self.current.shape = rest;
         Ok(usize::from_le_bytes(*bytes))
     }
 
-    fn text(&mut self) -> Read<&'de str> {
+    fn text(&mut self) -> SnapshotResult<&'de str> {
         let len = self.count()?;
-        let (bytes, rest) = self.current.shape.split_at_checked(len).ok_or(Unsupported)?;
+        let (bytes, rest) = self.current.shape.split_at_checked(len).ok_or(UnsupportedState)?;
         self.current.shape = rest;
-        str::from_utf8(bytes).map_err(|_| Unsupported)
+        str::from_utf8(bytes).map_err(|_| UnsupportedState)
     }
 
-    fn bitmap(&mut self) -> Read<u128> {
-        let (bytes, rest) = self.other.shape.split_first_chunk().ok_or(Unsupported)?;
+    fn bitmap(&mut self) -> SnapshotResult<u128> {
+        let (bytes, rest) = self.other.shape.split_first_chunk().ok_or(UnsupportedState)?;
         self.other.shape = rest;
         Ok(u128::from_le_bytes(*bytes))
     }
@@ -95,14 +95,14 @@ impl<'de> Reader<'de> {
 /// Methods that read one value and hand it to the visitor.
 macro_rules! values {
     ($($method:ident: $visit:ident($read:ident)),*) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
             visitor.$visit(self.$read()?)
         }
     )*};
 }
 
-impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
-    type Error = Unsupported;
+impl<'de> de::Deserializer<'de> for &mut SnapshotReader<'de> {
+    type Error = UnsupportedState;
 
     serde::forward_to_deserialize_any! {
         i8 i16 i32 i64 f32 f64 char bytes byte_buf unit_struct tuple_struct identifier ignored_any
@@ -112,53 +112,53 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
     values!(deserialize_u32: visit_u64(number), deserialize_u64: visit_u64(number));
     values!(deserialize_str: visit_str(text), deserialize_string: visit_str(text));
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Read<V::Value> {
-        Err(Unsupported)
+    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> SnapshotResult<V::Value> {
+        Err(UnsupportedState)
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_bool(self.byte()? != 0)
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
         if self.byte()? == 0 { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_unit()
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> Read<V::Value> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &str, visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
         let left = self.count()?;
         visitor.visit_seq(Elements { reader: self, left })
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> Read<V::Value> {
+    fn deserialize_tuple<V: Visitor<'de>>(self, left: usize, visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_seq(Elements { reader: self, left })
     }
 
-    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> SnapshotResult<V::Value> {
         let left = self.count()?;
         visitor.visit_map(Elements { reader: self, left })
     }
 
-    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
-        visitor.visit_seq(Fields(self))
+    fn deserialize_struct<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> SnapshotResult<V::Value> {
+        visitor.visit_seq(FieldReader(self))
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Read<V::Value> {
+    fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_enum(self)
     }
 }
 
 impl<'de> de::SeqAccess<'de> for Elements<'_, 'de> {
-    type Error = Unsupported;
+    type Error = UnsupportedState;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Read<Option<T::Value>> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> SnapshotResult<Option<T::Value>> {
         if self.left == 0 {
             return Ok(None);
         }
@@ -172,21 +172,21 @@ impl<'de> de::SeqAccess<'de> for Elements<'_, 'de> {
 }
 
 impl<'de> de::MapAccess<'de> for Elements<'_, 'de> {
-    type Error = Unsupported;
+    type Error = UnsupportedState;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Read<Option<K::Value>> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> SnapshotResult<Option<K::Value>> {
         de::SeqAccess::next_element_seed(self, seed)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Read<V::Value> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> SnapshotResult<V::Value> {
         seed.deserialize(&mut *self.reader)
     }
 }
 
-impl<'de> de::SeqAccess<'de> for Fields<'_, 'de> {
-    type Error = Unsupported;
+impl<'de> de::SeqAccess<'de> for FieldReader<'_, 'de> {
+    type Error = UnsupportedState;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Read<Option<T::Value>> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> SnapshotResult<Option<T::Value>> {
         let exception = self.0.begin_field();
         match exception {
             Some(Exception::Skipped) => return Ok(None),
@@ -201,32 +201,32 @@ impl<'de> de::SeqAccess<'de> for Fields<'_, 'de> {
     }
 }
 
-impl<'de> de::EnumAccess<'de> for &mut Reader<'de> {
-    type Error = Unsupported;
+impl<'de> de::EnumAccess<'de> for &mut SnapshotReader<'de> {
+    type Error = UnsupportedState;
     type Variant = Self;
 
-    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Read<(V::Value, Self)> {
-        let index = u32::try_from(self.count()?).map_err(|_| Unsupported)?;
+    fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> SnapshotResult<(V::Value, Self)> {
+        let index = u32::try_from(self.count()?).map_err(|_| UnsupportedState)?;
         Ok((seed.deserialize(U32Deserializer::new(index))?, self))
     }
 }
 
-impl<'de> de::VariantAccess<'de> for &mut Reader<'de> {
-    type Error = Unsupported;
+impl<'de> de::VariantAccess<'de> for &mut SnapshotReader<'de> {
+    type Error = UnsupportedState;
 
-    fn unit_variant(self) -> Read<()> {
+    fn unit_variant(self) -> SnapshotResult<()> {
         Ok(())
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Read<T::Value> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> SnapshotResult<T::Value> {
         seed.deserialize(self)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, left: usize, visitor: V) -> Read<V::Value> {
+    fn tuple_variant<V: Visitor<'de>>(self, left: usize, visitor: V) -> SnapshotResult<V::Value> {
         visitor.visit_seq(Elements { reader: self, left })
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, _: &[&str], visitor: V) -> Read<V::Value> {
-        visitor.visit_seq(Fields(self))
+    fn struct_variant<V: Visitor<'de>>(self, _: &[&str], visitor: V) -> SnapshotResult<V::Value> {
+        visitor.visit_seq(FieldReader(self))
     }
 }

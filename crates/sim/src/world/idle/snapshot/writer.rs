@@ -1,32 +1,32 @@
 //! Writes a snapshot: values in the order of their fields, without names.
 
-use super::{Exception, Snapshot, Unsupported};
+use super::{CoreSnapshot, Exception, UnsupportedState};
 use serde::ser::{self, Impossible, Serialize};
 
-type Written = Result<(), Unsupported>;
+type WriteResult = Result<(), UnsupportedState>;
 
-pub(super) struct Writer {
-    pub(super) snapshot: Snapshot,
+pub(super) struct SnapshotWriter {
+    pub(super) snapshot: CoreSnapshot,
     /// The number of fields written so far.
     pub(super) fields: usize,
 }
 
 /// The lists of the core that grow with every heartbeat.
 #[derive(Clone, Copy)]
-enum Log {
+enum GrowingList {
     /// Serves retransmissions to a legacy peer only, and no rehearsal has one. It is written empty.
     Dropped,
     /// Leases count from its entries.
     Kept,
 }
 
-pub(super) struct Fields<'a> {
-    writer: &'a mut Writer,
+pub(super) struct FieldWriter<'a> {
+    writer: &'a mut SnapshotWriter,
     /// The field of this struct that is a log.
-    log: Option<(&'static str, Log)>,
+    log: Option<(&'static str, GrowingList)>,
 }
 
-impl Writer {
+impl SnapshotWriter {
     fn byte(&mut self, byte: u8) {
         self.snapshot.state.shape.push(byte);
     }
@@ -49,136 +49,142 @@ impl Writer {
 
 macro_rules! unsupported {
     ($($method:ident($type:ty)),*) => {$(
-        fn $method(self, _: $type) -> Written {
-            Err(Unsupported)
+        fn $method(self, _: $type) -> WriteResult {
+            Err(UnsupportedState)
         }
     )*};
 }
 
-impl<'a> ser::Serializer for &'a mut Writer {
+impl<'a> ser::Serializer for &'a mut SnapshotWriter {
     type Ok = ();
-    type Error = Unsupported;
+    type Error = UnsupportedState;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
-    type SerializeTupleStruct = Impossible<(), Unsupported>;
+    type SerializeTupleStruct = Impossible<(), UnsupportedState>;
     type SerializeTupleVariant = Self;
     type SerializeMap = Self;
-    type SerializeStruct = Fields<'a>;
-    type SerializeStructVariant = Fields<'a>;
+    type SerializeStruct = FieldWriter<'a>;
+    type SerializeStructVariant = FieldWriter<'a>;
 
     unsupported!(serialize_i8(i8), serialize_i16(i16), serialize_i32(i32), serialize_i64(i64));
     unsupported!(serialize_f32(f32), serialize_f64(f64), serialize_char(char), serialize_bytes(&[u8]));
     unsupported!(serialize_unit_struct(&'static str));
 
-    fn serialize_bool(self, value: bool) -> Written {
+    fn serialize_bool(self, value: bool) -> WriteResult {
         self.byte(value.into());
         Ok(())
     }
 
-    fn serialize_u8(self, value: u8) -> Written {
+    fn serialize_u8(self, value: u8) -> WriteResult {
         self.serialize_u64(value.into())
     }
 
-    fn serialize_u16(self, value: u16) -> Written {
+    fn serialize_u16(self, value: u16) -> WriteResult {
         self.serialize_u64(value.into())
     }
 
-    fn serialize_u32(self, value: u32) -> Written {
+    fn serialize_u32(self, value: u32) -> WriteResult {
         self.serialize_u64(value.into())
     }
 
-    fn serialize_u64(self, value: u64) -> Written {
+    fn serialize_u64(self, value: u64) -> WriteResult {
         self.snapshot.state.numbers.push(value);
         Ok(())
     }
 
     /// The core's only `u128` is a bitmap of recent heartbeats, which must not be mistaken for a moment.
-    fn serialize_u128(self, value: u128) -> Written {
+    fn serialize_u128(self, value: u128) -> WriteResult {
         self.snapshot.log.shape.extend_from_slice(&value.to_le_bytes());
         Ok(())
     }
 
-    fn serialize_str(self, value: &str) -> Written {
+    fn serialize_str(self, value: &str) -> WriteResult {
         self.count(value.len());
         self.snapshot.state.shape.extend_from_slice(value.as_bytes());
         Ok(())
     }
 
-    fn serialize_none(self) -> Written {
+    fn serialize_none(self) -> WriteResult {
         self.serialize_bool(false)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> WriteResult {
         self.byte(1);
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Written {
+    fn serialize_unit(self) -> WriteResult {
         Ok(())
     }
 
-    fn serialize_unit_variant(self, _: &str, index: u32, _: &str) -> Written {
+    fn serialize_unit_variant(self, _: &str, index: u32, _: &str) -> WriteResult {
         self.count(index as usize);
         Ok(())
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> WriteResult {
         value.serialize(self)
     }
 
-    fn serialize_newtype_variant<T: Serialize + ?Sized>(self, _: &str, index: u32, _: &str, value: &T) -> Written {
+    fn serialize_newtype_variant<T: Serialize + ?Sized>(self, _: &str, index: u32, _: &str, value: &T) -> WriteResult {
         self.count(index as usize);
         value.serialize(self)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<Self, Unsupported> {
-        self.count(len.ok_or(Unsupported)?);
+    fn serialize_seq(self, len: Option<usize>) -> Result<Self, UnsupportedState> {
+        self.count(len.ok_or(UnsupportedState)?);
         Ok(self)
     }
 
-    fn serialize_tuple(self, _: usize) -> Result<Self, Unsupported> {
+    fn serialize_tuple(self, _: usize) -> Result<Self, UnsupportedState> {
         Ok(self)
     }
 
-    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Self::SerializeTupleStruct, Unsupported> {
-        Err(Unsupported)
+    fn serialize_tuple_struct(self, _: &str, _: usize) -> Result<Self::SerializeTupleStruct, UnsupportedState> {
+        Err(UnsupportedState)
     }
 
-    fn serialize_tuple_variant(self, _: &str, index: u32, _: &str, _: usize) -> Result<Self, Unsupported> {
+    fn serialize_tuple_variant(self, _: &str, index: u32, _: &str, _: usize) -> Result<Self, UnsupportedState> {
         self.count(index as usize);
         Ok(self)
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<Self, Unsupported> {
+    fn serialize_map(self, len: Option<usize>) -> Result<Self, UnsupportedState> {
         self.serialize_seq(len)
     }
 
-    fn serialize_struct(self, name: &'static str, _: usize) -> Result<Fields<'a>, Unsupported> {
+    fn serialize_struct(self, name: &'static str, _: usize) -> Result<FieldWriter<'a>, UnsupportedState> {
         let log = match name {
-            "History" | "Said" => Some(("kept", Log::Dropped)),
-            "Voices" => Some(("said", Log::Kept)),
+            "History" | "Said" => Some(("kept", GrowingList::Dropped)),
+            "Voices" => Some(("said", GrowingList::Kept)),
             _ => None,
         };
-        Ok(Fields { writer: self, log })
+        Ok(FieldWriter { writer: self, log })
     }
 
-    fn serialize_struct_variant(self, _: &str, index: u32, _: &str, _: usize) -> Result<Fields<'a>, Unsupported> {
+    fn serialize_struct_variant(
+        self,
+        _: &str,
+        index: u32,
+        _: &str,
+        _: usize,
+    ) -> Result<FieldWriter<'a>, UnsupportedState> {
         self.count(index as usize);
-        Ok(Fields { writer: self, log: None })
+        Ok(FieldWriter { writer: self, log: None })
     }
 }
 
 macro_rules! elements {
     ($trait:ident: $($method:ident),*) => {
-        impl ser::$trait for &mut Writer {
+        impl ser::$trait for &mut SnapshotWriter {
             type Ok = ();
-            type Error = Unsupported;
+            type Error = UnsupportedState;
 
-            $(fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+            $(fn $method<T: Serialize + ?Sized>(&mut self, value: &T) -> WriteResult {
                 value.serialize(&mut **self)
             })*
 
-            fn end(self) -> Written {
+            fn end(self) -> WriteResult {
                 Ok(())
             }
         }
@@ -190,9 +196,9 @@ elements!(SerializeTuple: serialize_element);
 elements!(SerializeTupleVariant: serialize_field);
 elements!(SerializeMap: serialize_key, serialize_value);
 
-impl Fields<'_> {
+impl FieldWriter<'_> {
     /// Counts a field, and returns which kind of log it is, if any. A log is followed by a call of `swap_streams`.
-    fn begin(&mut self, name: &str) -> Option<Log> {
+    fn begin(&mut self, name: &str) -> Option<GrowingList> {
         self.writer.fields += 1;
         match self.log {
             Some((field, log)) if field == name => {
@@ -207,15 +213,15 @@ impl Fields<'_> {
 
 macro_rules! fields {
     ($trait:ident) => {
-        impl ser::$trait for Fields<'_> {
+        impl ser::$trait for FieldWriter<'_> {
             type Ok = ();
-            type Error = Unsupported;
+            type Error = UnsupportedState;
 
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> WriteResult {
                 let log = self.begin(name);
                 match log {
-                    Some(Log::Dropped) => self.writer.count(0),
-                    Some(Log::Kept) | None => value.serialize(&mut *self.writer)?,
+                    Some(GrowingList::Dropped) => self.writer.count(0),
+                    Some(GrowingList::Kept) | None => value.serialize(&mut *self.writer)?,
                 }
                 if log.is_some() {
                     self.writer.swap_streams();
@@ -223,13 +229,13 @@ macro_rules! fields {
                 Ok(())
             }
 
-            fn skip_field(&mut self, _: &'static str) -> Written {
+            fn skip_field(&mut self, _: &'static str) -> WriteResult {
                 self.writer.fields += 1;
                 self.writer.snapshot.exceptions.push((self.writer.fields, Exception::Skipped));
                 Ok(())
             }
 
-            fn end(self) -> Written {
+            fn end(self) -> WriteResult {
                 Ok(())
             }
         }

@@ -1,34 +1,40 @@
 //! Answers `cl_status` queries from the daemon's status.
 
 use super::held::held;
-use super::{BAD_PARAMETER, NO, OTHER, Said, Sub, Words};
+use super::{BAD_PARAMETER, NO, OTHER, StatusSubcommand, ToolArguments, ToolOutput};
 use crate::VERSION;
 use systole_core::status::{LinkStatus, NodeStatus};
-use systole_core::{LinkName, NodeName, NodeState, Status};
+use systole_core::{ClusterStatus, LinkName, NodeName, NodeState};
 
 /// Heartbeat's default node weight.
 const WEIGHT: u32 = 100;
 
 /// Answers one query.
-pub fn said(sub: Sub, words: &Words, status: &Status) -> Said {
+pub fn answer(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
     let status = &with_pings(status);
     match sub {
-        Sub::HbStatus => Said::out(0, hb_status(words, status)),
-        Sub::ListNodes => Said::out(0, list_nodes(words, status)),
-        Sub::RscStatus => {
+        StatusSubcommand::HbStatus => ToolOutput::out(0, hb_status(words, status)),
+        StatusSubcommand::ListNodes => ToolOutput::out(0, list_nodes(words, status)),
+        StatusSubcommand::RscStatus => {
             let held = held(status);
-            Said::out(0, if words.sentence { format!("This node is holding {held} resources.\n") } else { line(held) })
+            ToolOutput::out(
+                0,
+                if words.sentence { format!("This node is holding {held} resources.\n") } else { line(held) },
+            )
         }
-        Sub::NodeStatus | Sub::NodeType | Sub::NodeWeight | Sub::NodeSite => of_node(sub, words, status),
-        Sub::ListHbLinks => list_links(words, status),
-        Sub::HbLinkStatus => link_status(words, status),
-        Sub::ClientStatus => client_status(words, status),
-        Sub::HbParameter => Said::error(OTHER, "hbparameter is answered from ha.cf"),
+        StatusSubcommand::NodeStatus
+        | StatusSubcommand::NodeType
+        | StatusSubcommand::NodeWeight
+        | StatusSubcommand::NodeSite => of_node(sub, words, status),
+        StatusSubcommand::ListHbLinks => list_links(words, status),
+        StatusSubcommand::HbLinkStatus => link_status(words, status),
+        StatusSubcommand::ClientStatus => client_status(words, status),
+        StatusSubcommand::HbParameter => ToolOutput::error(OTHER, "hbparameter is answered from ha.cf"),
     }
 }
 
 /// Adds the ping nodes as Heartbeat lists them: after the cluster nodes, each with one link of the same name.
-fn with_pings(status: &Status) -> Status {
+fn with_pings(status: &ClusterStatus) -> ClusterStatus {
     let mut all = status.clone();
     all.nodes.extend(status.pings.iter().map(|ping| NodeStatus {
         silence: None,
@@ -42,7 +48,7 @@ fn with_pings(status: &Status) -> Status {
         systole: None,
         hears_us: None,
         same_configuration: None,
-        named: Vec::new(),
+        problems: Vec::new(),
         apart: None,
         last_beat_ms: ping.last_answer_ms,
         links: vec![LinkStatus {
@@ -58,7 +64,7 @@ fn line(word: &str) -> String {
     format!("{word}\n")
 }
 
-fn hb_status(words: &Words, status: &Status) -> String {
+fn hb_status(words: &ToolArguments, status: &ClusterStatus) -> String {
     if !words.verbose {
         return line("Heartbeat is running on this machine.");
     }
@@ -68,12 +74,12 @@ fn hb_status(words: &Words, status: &Status) -> String {
         ("version:\t", "managed by:\t\"haresources\"")
     };
     let gap = if words.sentence { " " } else { "" };
-    let all = Words { sentence: words.sentence, verbose: true, ..Words::default() };
+    let all = ToolArguments { sentence: words.sentence, verbose: true, ..ToolArguments::default() };
     format!("{version}{gap}systole {VERSION}\n{manager}\n{}", list_nodes(&all, status))
 }
 
 /// Last node first, as Heartbeat lists them.
-fn list_nodes(words: &Words, status: &Status) -> String {
+fn list_nodes(words: &ToolArguments, status: &ClusterStatus) -> String {
     let mut text = if words.sentence { line("The nodes are as follow:") } else { String::new() };
     let wanted = |node: &&NodeStatus| words.normal == words.ping || words.ping == is_ping(node, status);
     for node in status.nodes.iter().rev().filter(wanted) {
@@ -87,41 +93,41 @@ fn list_nodes(words: &Words, status: &Status) -> String {
     text
 }
 
-fn is_ping(node: &NodeStatus, status: &Status) -> bool {
+fn is_ping(node: &NodeStatus, status: &ClusterStatus) -> bool {
     status.pings.iter().any(|ping| ping.name == node.name)
 }
 
-fn kind(node: &NodeStatus, status: &Status) -> &'static str {
+fn kind(node: &NodeStatus, status: &ClusterStatus) -> &'static str {
     if is_ping(node, status) { "ping" } else { "normal" }
 }
 
-fn find<'s>(name: &str, status: &'s Status) -> Option<&'s NodeStatus> {
+fn find<'s>(name: &str, status: &'s ClusterStatus) -> Option<&'s NodeStatus> {
     let name = NodeName::new(name).ok()?;
     status.nodes.iter().find(|node| node.name == name)
 }
 
-fn of_node(sub: Sub, words: &Words, status: &Status) -> Said {
-    let Some(name) = words.rest.first() else { return Said::plain(BAD_PARAMETER, "Not enough parameters.") };
+fn of_node(sub: StatusSubcommand, words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let Some(name) = words.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "Not enough parameters.") };
     let Some(node) = find(name, status) else {
-        return Said::plain(BAD_PARAMETER, "Error. May be due to incorrect node name");
+        return ToolOutput::plain(BAD_PARAMETER, "Error. May be due to incorrect node name");
     };
     let (code, sentence, word) = match sub {
-        Sub::NodeType => (0, format!("The node {name}'s type: "), kind(node, status).to_owned()),
-        Sub::NodeWeight => (0, format!("The weight of the cluster node {name} is "), WEIGHT.to_string()),
-        Sub::NodeSite => (0, format!("The site of the cluster node {name} is "), String::new()),
+        StatusSubcommand::NodeType => (0, format!("The node {name}'s type: "), kind(node, status).to_owned()),
+        StatusSubcommand::NodeWeight => (0, format!("The weight of the cluster node {name} is "), WEIGHT.to_string()),
+        StatusSubcommand::NodeSite => (0, format!("The site of the cluster node {name} is "), String::new()),
         _ => {
             let well = matches!(node.state, NodeState::Active | NodeState::Up | NodeState::Ping);
             let sentence = format!("The cluster node {name} is ");
             (u8::from(!well), sentence, node.state.as_str().to_owned())
         }
     };
-    Said::out(code, if words.sentence { line(&format!("{sentence}{word}")) } else { line(&word) })
+    ToolOutput::out(code, if words.sentence { line(&format!("{sentence}{word}")) } else { line(&word) })
 }
 
 /// Returns the name and state of each link to a node, in reverse order as in Heartbeat. For the local node, a link is
 /// up if it is open. Heartbeat instead reports whether it receives its own heartbeats, and so calls a working serial
 /// link dead.
-fn links(node: &NodeStatus, status: &Status) -> Vec<(String, bool)> {
+fn links(node: &NodeStatus, status: &ClusterStatus) -> Vec<(String, bool)> {
     if node.me {
         return status.media.iter().rev().map(|medium| (medium.link.to_string(), medium.open)).collect();
     }
@@ -132,7 +138,7 @@ fn up_word(up: bool) -> &'static str {
     if up { "up" } else { "dead" }
 }
 
-fn links_text(words: &Words, links: &[(String, bool)]) -> String {
+fn links_text(words: &ToolArguments, links: &[(String, bool)]) -> String {
     let mut text = if words.sentence { line("\tthis node has the following heartbeat links:") } else { String::new() };
     for (link, up) in links {
         text.push_str(&if words.verbose { format!("\t{link}\t{}\n", up_word(*up)) } else { format!("\t{link}\n") });
@@ -140,36 +146,42 @@ fn links_text(words: &Words, links: &[(String, bool)]) -> String {
     text
 }
 
-fn list_links(words: &Words, status: &Status) -> Said {
-    let Some(name) = words.rest.first() else { return Said::plain(BAD_PARAMETER, "No enough parameter.") };
+fn list_links(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let Some(name) = words.rest.first() else { return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.") };
     match find(name, status) {
-        Some(node) => Said::out(0, links_text(words, &links(node, status))),
-        None => Said::error(OTHER, format!("Cannot start heartbeat link interface walk.\nREASON: no node {name}")),
+        Some(node) => ToolOutput::out(0, links_text(words, &links(node, status))),
+        None => {
+            ToolOutput::error(OTHER, format!("Cannot start heartbeat link interface walk.\nREASON: no node {name}"))
+        }
     }
 }
 
-fn link_status(words: &Words, status: &Status) -> Said {
-    let [name, link, ..] = words.rest.as_slice() else { return Said::plain(BAD_PARAMETER, "No enough parameter.") };
+fn link_status(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let [name, link, ..] = words.rest.as_slice() else {
+        return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.");
+    };
     let links = find(name, status).map(|node| links(node, status)).unwrap_or_default();
     let Some((_, up)) = links.iter().find(|(known, _)| known == link) else {
         let why = format!("Cannot get heartbeat link status\nREASON: no link {link} to a node {name}");
-        return Said::error(OTHER, why);
+        return ToolOutput::error(OTHER, why);
     };
     let word = up_word(*up);
     let text = if words.sentence { format!("The node {name}'s heartbeat link {link} is {word}\n") } else { line(word) };
-    Said::out(u8::from(!up), text)
+    ToolOutput::out(u8::from(!up), text)
 }
 
 /// Reports every client as offline: none can register, and the function of ipfail is built in.
-fn client_status(words: &Words, status: &Status) -> Said {
-    let [name, client, ..] = words.rest.as_slice() else { return Said::plain(BAD_PARAMETER, "No enough parameter.") };
+fn client_status(words: &ToolArguments, status: &ClusterStatus) -> ToolOutput {
+    let [name, client, ..] = words.rest.as_slice() else {
+        return ToolOutput::plain(BAD_PARAMETER, "No enough parameter.");
+    };
     let cannot =
-        |why: String| Said::error(OTHER, format!("Cannot get heartbeat client {client}'s status\nREASON: {why}"));
+        |why: String| ToolOutput::error(OTHER, format!("Cannot get heartbeat client {client}'s status\nREASON: {why}"));
     match find(name, status) {
         None => cannot(format!("no node {name}")),
         Some(node) if node.systole == Some(false) && matches!(node.state, NodeState::Up | NodeState::Active) => {
             cannot(format!("{name} runs Heartbeat; run this command there"))
         }
-        Some(_) => Said::out(NO, "offline\n"),
+        Some(_) => ToolOutput::out(NO, "offline\n"),
     }
 }

@@ -1,27 +1,27 @@
 //! `cl_status rscstatus`: summarises in one word which groups run on this node.
 
 use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, NodeState, Status};
+use systole_core::{ClaimState, ClusterStatus, NodeState};
 
 /// Returns `none`, `local`, `foreign`, `all` or `transition`.
 ///
 /// Local groups have this node as their home node; the others are foreign. Each set counts as held if all of its groups
 /// run here. A group that failed to stop counts as running, because parts of it may be. Heartbeat has no word for a
 /// partly held set, so that is `transition`, like a start or a stop.
-pub fn held(status: &Status) -> &'static str {
+pub fn held(status: &ClusterStatus) -> &'static str {
     let moving = |group: &GroupStatus| matches!(group.here, ClaimState::Starting | ClaimState::Stopping);
     if !status.hands || status.groups.iter().any(moving) {
         return "transition";
     }
     let (own, others): (Vec<_>, Vec<_>) = status.groups.iter().partition(|group| group.home == status.node);
-    match (Half::of(&own), Half::of(&others)) {
-        (Half::Part, _) | (_, Half::Part) => "transition",
-        (Half::Empty | Half::Free, Half::Empty | Half::Free) => "none",
-        (Half::Whole, Half::Whole) | (Half::Empty, Half::Whole) => "all",
-        (Half::Free, Half::Whole) => "foreign",
-        (Half::Whole, Half::Free) => "local",
+    match (GroupSetState::of(&own), GroupSetState::of(&others)) {
+        (GroupSetState::Part, _) | (_, GroupSetState::Part) => "transition",
+        (GroupSetState::Empty | GroupSetState::Free, GroupSetState::Empty | GroupSetState::Free) => "none",
+        (GroupSetState::Whole, GroupSetState::Whole) | (GroupSetState::Empty, GroupSetState::Whole) => "all",
+        (GroupSetState::Free, GroupSetState::Whole) => "foreign",
+        (GroupSetState::Whole, GroupSetState::Free) => "local",
         // All groups are local and run here, so both words apply. Heartbeat reports `all` if no peer is alive.
-        (Half::Whole, Half::Empty) => {
+        (GroupSetState::Whole, GroupSetState::Empty) => {
             let alive = |state| matches!(state, NodeState::Up | NodeState::Active);
             if status.nodes.iter().any(|node| !node.me && alive(node.state)) { "local" } else { "all" }
         }
@@ -29,7 +29,7 @@ pub fn held(status: &Status) -> &'static str {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Half {
+enum GroupSetState {
     /// The set has no groups.
     Empty,
     /// None of its groups runs here.
@@ -38,14 +38,14 @@ enum Half {
     Whole,
 }
 
-impl Half {
-    fn of(groups: &[&GroupStatus]) -> Half {
+impl GroupSetState {
+    fn of(groups: &[&GroupStatus]) -> GroupSetState {
         let held = groups.iter().filter(|g| matches!(g.here, ClaimState::Running | ClaimState::Blocked)).count();
         match (groups.len(), held) {
-            (0, _) => Half::Empty,
-            (_, 0) => Half::Free,
-            (all, held) if all == held => Half::Whole,
-            _ => Half::Part,
+            (0, _) => GroupSetState::Empty,
+            (_, 0) => GroupSetState::Free,
+            (all, held) if all == held => GroupSetState::Whole,
+            _ => GroupSetState::Part,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! `cl_status hbparameter`: prints a value exactly as it is written in ha.cf.
 
-use super::{BAD_PARAMETER, NO, OTHER, Said, Words};
+use super::{BAD_PARAMETER, NO, OTHER, ToolArguments, ToolOutput};
 use crate::ctl::compat::defaults::default_of;
 use crate::paths::Paths;
 use anyhow::Context;
@@ -22,16 +22,16 @@ pub fn file(paths: &Paths) -> anyhow::Result<String> {
 }
 
 /// Answers `hbparameter`.
-pub fn said(words: &Words, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> Said {
-    let Some(name) = &words.parameter else { return Said::error(BAD_PARAMETER, "parameter name required") };
+pub fn answer(words: &ToolArguments, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> ToolOutput {
+    let Some(name) = &words.parameter else { return ToolOutput::error(BAD_PARAMETER, "parameter name required") };
     let text = match ha_cf() {
         Ok(text) => text,
-        Err(why) => return Said::error(OTHER, format!("{why:#}")),
+        Err(why) => return ToolOutput::error(OTHER, format!("{why:#}")),
     };
     match value(&text, name) {
-        Some(value) if words.sentence => Said::out(0, format!("Heartbeat parameter {name}'s value: {value}\n")),
-        Some(value) => Said::out(0, format!("{value}\n")),
-        None => Said::error(
+        Some(value) if words.sentence => ToolOutput::out(0, format!("Heartbeat parameter {name}'s value: {value}\n")),
+        Some(value) => ToolOutput::out(0, format!("{value}\n")),
+        None => ToolOutput::error(
             NO,
             format!("Cannot get parameter {name}'s value\nREASON: ha.cf does not set it, and it has no default"),
         ),
@@ -41,7 +41,7 @@ pub fn said(words: &Words, ha_cf: impl FnOnce() -> anyhow::Result<String>) -> Sa
 /// Returns the last value on the last line with this directive. As in Heartbeat, cumulative directives such as nodes
 /// and links have no value.
 fn value(text: &str, name: &str) -> Option<String> {
-    if directive(name)?.adds_up() {
+    if directive(name)?.is_repeatable() {
         return None;
     }
     let mut values = text.lines().filter_map(|line| {

@@ -8,18 +8,18 @@ use systole_core::{ClaimState, GroupId, NodeName, NodeState};
 
 const HA_CF: &str = "keepalive 500ms\nnode alpha beta\n";
 
-fn ask_of(status: Status, line: &str) -> Said {
+fn ask_of(status: ClusterStatus, line: &str) -> ToolOutput {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    said(&words, || Ok(status), || Ok(HA_CF.to_owned()))
+    evaluate(&words, || Ok(status), || Ok(HA_CF.to_owned()))
 }
 
-fn ask(line: &str) -> Said {
+fn ask(line: &str) -> ToolOutput {
     ask_of(samples::status(), line)
 }
 
-fn nobody(line: &str, why: fn() -> ClientError) -> Said {
+fn nobody(line: &str, why: fn() -> ClientError) -> ToolOutput {
     let words: Vec<String> = line.split_whitespace().map(str::to_owned).collect();
-    said(&words, || Err(why()), || Ok(HA_CF.to_owned()))
+    evaluate(&words, || Err(why()), || Ok(HA_CF.to_owned()))
 }
 
 fn stopped() -> ClientError {
@@ -58,7 +58,7 @@ fn each_answer_of_a_running_node() {
         ("hbparameter -m -p keepalive", 0, "Heartbeat parameter keepalive's value: 500ms\n"),
         ("hbparameter -pbaud", 0, "19200\n"),
     ] {
-        let wanted = Said::out(code, out);
+        let wanted = ToolOutput::out(code, out);
         assert_eq!(ask(line), wanted, "cl_status {line}");
     }
 }
@@ -98,8 +98,12 @@ fn a_ping_node_is_a_node_of_its_own_type() {
         // A ping node does not affect the resource status.
         ("rscstatus", (0, "local\n"), (0, "local\n")),
     ] {
-        assert_eq!(ask_of(samples::status_with_ping(), line), Said::out(answers.0, answers.1), "cl_status {line}");
-        assert_eq!(ask_of(silent.clone(), line), Said::out(dead.0, dead.1), "cl_status {line}, dead");
+        assert_eq!(
+            ask_of(samples::status_with_ping(), line),
+            ToolOutput::out(answers.0, answers.1),
+            "cl_status {line}"
+        );
+        assert_eq!(ask_of(silent.clone(), line), ToolOutput::out(dead.0, dead.1), "cl_status {line}, dead");
     }
 }
 
@@ -132,7 +136,7 @@ fn what_is_wrong_is_said_on_standard_error_only() {
 
 #[test]
 fn without_a_daemon_nothing_is_known() {
-    let down = Said::out(1, "Heartbeat is stopped on this machine.\n");
+    let down = ToolOutput::out(1, "Heartbeat is stopped on this machine.\n");
     assert_eq!(nobody("hbstatus -v", stopped), down);
     for line in ["listnodes", "nodestatus", "rscstatus", "hbparameter -p keepalive", "listnodes -z"] {
         let said = nobody(line, stopped);
@@ -140,9 +144,9 @@ fn without_a_daemon_nothing_is_known() {
         assert!(said.error.starts_with("Cannot signon with heartbeat\nREASON: "), "{}", said.error);
     }
     assert_eq!(nobody("foo", stopped).code, 11);
-    assert_eq!(nobody("", stopped), Said::out(0, USAGE));
+    assert_eq!(nobody("", stopped), ToolOutput::out(0, USAGE));
     for line in ["hbstatus", "rscstatus"] {
-        assert_eq!(nobody(line, || ClientError::Late { after: crate::ctl::compat::WITHIN }).code, 12, "{line}");
+        assert_eq!(nobody(line, || ClientError::Timeout { after: crate::ctl::compat::WITHIN }).code, 12, "{line}");
         assert_eq!(nobody(line, || ClientError::Refused("too many".into())).code, 13, "{line}");
     }
 }
@@ -154,11 +158,11 @@ fn states_of_nodes_decide_the_exit_status() {
     {
         let mut status = samples::status();
         status.nodes[1].state = state;
-        assert_eq!(ask_of(status, "nodestatus beta"), Said::out(code, format!("{}\n", state.as_str())));
+        assert_eq!(ask_of(status, "nodestatus beta"), ToolOutput::out(code, format!("{}\n", state.as_str())));
     }
     let mut status = samples::status();
     status.nodes[1].links[0].up = false;
-    assert_eq!(ask_of(status.clone(), "hblinkstatus beta eth0"), Said::out(1, "dead\n"));
+    assert_eq!(ask_of(status.clone(), "hblinkstatus beta eth0"), ToolOutput::out(1, "dead\n"));
     status.nodes[1].systole = Some(false);
     assert_eq!(ask_of(status, "clientstatus beta ipfail").code, 13);
 }
@@ -183,7 +187,7 @@ fn word(groups: &[(&str, ClaimState)], peer: NodeState) -> &'static str {
 }
 
 #[test]
-fn the_word_for_resources_is_the_truth() {
+fn rscstatus_reflects_the_running_groups() {
     use ClaimState::{Blocked, Idle, Running, Starting, Stopping, Want};
     let (well, dead) = (NodeState::Active, NodeState::Dead);
     for (groups, peer, wanted) in [

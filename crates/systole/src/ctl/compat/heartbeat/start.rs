@@ -2,8 +2,8 @@
 //! manager knows the daemon, the start is delegated to it.
 
 use crate::ctl::{check, compat};
-use crate::files::{Files, Looked, look};
-use crate::machine::manager::Manager;
+use crate::files::{LoadOutcome, LoadedConfig, load};
+use crate::machine::manager::ServiceManager;
 use crate::machine::{running, surroundings};
 use crate::paths::Paths;
 use std::fs::File;
@@ -23,12 +23,12 @@ const PACE: Duration = Duration::from_millis(50);
 
 /// Starts the daemon, unless it is already running.
 pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
-    let Looked { found, files } = look(paths);
+    let LoadOutcome { found, files } = load(paths);
     let runs = running::pid(&paths.run_dir);
     match files {
-        Ok(Files { instead: None, .. }) => {}
-        Ok(Files { instead: Some(instead), .. }) if runs.is_none() => eprintln!("heartbeat: {instead}"),
-        _ => return bad_files(&found, "Heartbeat not started: configuration error."),
+        Ok(LoadedConfig { instead: None, .. }) => {}
+        Ok(LoadedConfig { instead: Some(instead), .. }) if runs.is_none() => eprintln!("heartbeat: {instead}"),
+        _ => return report_invalid_configuration(&found, "Heartbeat not started: configuration error."),
     }
     if let Some(pid) = runs {
         println!("heartbeat: already running [pid {pid}].");
@@ -40,7 +40,7 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
         return ExitCode::from(1);
     }
     // Bypassing the service manager could start the daemon twice.
-    if let Some(manager) = Manager::installed() {
+    if let Some(manager) = ServiceManager::installed() {
         return through(manager, "start");
     }
     match background().and_then(|(child, said)| ready(child, said, paths)) {
@@ -56,13 +56,13 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
 ///
 /// # Errors
 /// Returns the exit status, after printing `then`, if the configuration is invalid.
-pub fn good_files(paths: &Paths, then: &str) -> Result<(), ExitCode> {
+pub fn check_configuration(paths: &Paths, then: &str) -> Result<(), ExitCode> {
     let (sources, around) = surroundings::gather(paths);
     let reading = systole_config::read(&sources, &around);
-    if reading.configuration.is_some() { Ok(()) } else { Err(bad_files(&reading.diagnostics, then)) }
+    if reading.configuration.is_some() { Ok(()) } else { Err(report_invalid_configuration(&reading.diagnostics, then)) }
 }
 
-fn bad_files(found: &[Diagnostic], then: &str) -> ExitCode {
+fn report_invalid_configuration(found: &[Diagnostic], then: &str) -> ExitCode {
     for diagnostic in found.iter().filter(|d| d.severity >= Severity::Error) {
         eprintln!("{}", check::render(diagnostic));
     }
@@ -126,7 +126,7 @@ fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<Exi
 }
 
 /// Delegates the action to the service manager, which waits for the result and reports errors.
-pub fn through(manager: Manager, verb: &str) -> ExitCode {
+pub fn through(manager: ServiceManager, verb: &str) -> ExitCode {
     let words @ [program, arguments @ ..] = manager.command(verb);
     match Command::new(program).args(arguments).status() {
         Ok(status) if status.success() => ExitCode::SUCCESS,

@@ -1,7 +1,7 @@
 //! Stops the daemon and waits for it to exit, even if nothing reaps it (as in a container without an init process).
 
 use super::start;
-use crate::machine::manager::Manager;
+use crate::machine::manager::ServiceManager;
 use crate::machine::running;
 use crate::paths::Paths;
 use rustix::process::{Signal, pidfd_send_signal};
@@ -20,10 +20,10 @@ pub fn run(paths: &Paths) -> ExitCode {
         println!("INFO: Heartbeat already stopped.");
         return ExitCode::SUCCESS;
     };
-    if let Some(manager) = Manager::of(pid) {
+    if let Some(manager) = ServiceManager::of(pid) {
         return start::through(manager, "stop");
     }
-    if running::stands_still(pid) {
+    if running::is_stopped(pid) {
         eprintln!(
             "heartbeat: process {pid} is suspended (SIGSTOP) and cannot be stopped. Run `kill -CONT {pid}` and \
              try again. If the peer has taken over, this node releases its groups when it resumes"

@@ -3,36 +3,55 @@
 use super::*;
 use crate::ctl::status::summary::{level, summary};
 use crate::protocol::{Finding, FindingKind, ProtectionLevel};
-use systole_core::Rule;
-use systole_core::readiness::{Check, Health, Safeguard};
-use systole_core::status::{VoiceStatus, VoicesStatus};
+use systole_core::QuorumRule;
+use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_core::status::{QuorumStatus, VoterStatus};
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()
 }
 
-fn pair_with_witness() -> Seen {
+fn pair_with_witness() -> StatusReport {
     let mut status = status_with_ping();
     status.groups[0].name = Some("shop".into());
-    status.groups[0].period = Some(Period { on: Some(status.node.clone()), for_ms: 7_500_000, exact: false });
-    let voter =
-        |name: &str, witness| VoiceStatus { name: name.into(), witness, word_ms: Some(9), out: None, trouble: None };
+    status.groups[0].period = Some(UptimePeriod { on: Some(status.node.clone()), for_ms: 7_500_000, exact: false });
+    let voter = |name: &str, witness| VoterStatus {
+        name: name.into(),
+        witness,
+        last_response_ms: Some(9),
+        out: None,
+        trouble: None,
+    };
     let voices = vec![voter("beta", false), voter("pi", true)];
-    status.voices =
-        Some(VoicesStatus { rule: Rule::Majority, voices, lease_ms: None, stands_back: false, vouched: false });
+    status.quorum = Some(QuorumStatus {
+        rule: QuorumRule::Majority,
+        voters: voices,
+        lease_ms: None,
+        quorum_lost: false,
+        vouched: false,
+    });
     let subject = "the witness pi".into();
-    status.safeguards =
-        vec![Check { safeguard: Safeguard::Quorum, subject, result: Health::Healthy, reason: None, age_ms: Some(9) }];
-    Seen {
+    status.safeguards = vec![SafeguardCheck {
+        safeguard: Safeguard::Quorum,
+        subject,
+        result: SafeguardHealth::Healthy,
+        reason: None,
+        age_ms: Some(9),
+    }];
+    StatusReport {
         services: [(status.groups[0].key.clone(), vec!["apache2".to_owned()])].into(),
-        protection: Some(Protection { signs: KeyName { index: 1, method: Method::Sealed }, accepted: Vec::new() }),
+        protection: Some(KeySummary { signs: KeyName { index: 1, method: AuthMethod::Sealed }, accepted: Vec::new() }),
         ..seen(&status, 0)
     }
 }
 
-fn with_level(seen: &Seen) -> String {
-    let detail =
-        Derived { level: 3, means: "no partition causes a split brain".into(), missing: "a replica".into(), now: None };
+fn with_level(seen: &StatusReport) -> String {
+    let detail = LevelDetail {
+        level: 3,
+        means: "no partition causes a split brain".into(),
+        missing: "a replica".into(),
+        now: None,
+    };
     summary(seen, false) + &level(&ProtectionLevel { number: 3, text: "several\nlines".into(), detail: Some(detail) })
 }
 
@@ -62,7 +81,7 @@ fn any_number_of_healthy_groups_fits_in_ten_lines() {
 
 #[test]
 fn every_fault_is_shown_and_failover_is_not_called_ready() {
-    type Fault = fn(&mut Status);
+    type Fault = fn(&mut ClusterStatus);
     let cases: [(Fault, &str); 12] = [
         (|s| s.nodes[1].state = NodeState::Dead, "not ready: shop has no working standby"),
         (|s| s.nodes[1].state = NodeState::Dead, "2 of 3 votes (2 needed); witness pi is reachable"),
@@ -70,10 +89,10 @@ fn every_fault_is_shown_and_failover_is_not_called_ready() {
         (|s| s.groups[0].warm = Some(cold()), "beta: not ready"),
         (|s| s.groups[0].owners.clear(), "not ready: shop is down"),
         (|s| s.groups[0].only_on = vec![s.node.clone()], "not ready: shop is restricted to one node"),
-        (|s| s.safeguards[0].result = Health::Failed, "at risk: the check of the witness pi failed"),
-        (|s| s.safeguards[0].result = Health::Unknown, "not verified: the check of the witness pi"),
+        (|s| s.safeguards[0].result = SafeguardHealth::Failed, "at risk: the check of the witness pi failed"),
+        (|s| s.safeguards[0].result = SafeguardHealth::Unknown, "not verified: the check of the witness pi"),
         (
-            |s| s.voices.as_mut().unwrap().voices[1].trouble = Some("timeout".into()),
+            |s| s.quorum.as_mut().unwrap().voters[1].trouble = Some("timeout".into()),
             "2 of 3 votes (2 needed); witness pi does not work",
         ),
         (|s| s.nodes[1].links[0].up = false, "! link eth0 to beta is down"),
@@ -108,7 +127,7 @@ fn standby_is_ready_until_a_preflight_check_fails() {
 #[test]
 fn insecure_key_is_shown_without_verbose() {
     let mut seen = pair_with_witness();
-    seen.protection.as_mut().unwrap().signs.method = Method::Crc;
-    let warning = seen.protection.as_ref().unwrap().open().unwrap();
+    seen.protection.as_mut().unwrap().signs.method = AuthMethod::Crc;
+    let warning = seen.protection.as_ref().unwrap().crc_warning().unwrap();
     assert!(summary(&seen, false).contains(&warning));
 }

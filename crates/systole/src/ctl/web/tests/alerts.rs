@@ -3,7 +3,7 @@
 use super::{samples, seen};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use systole_core::status::Period;
+use systole_core::status::UptimePeriod;
 use systole_core::{ClaimState, NodeName};
 
 /// All times in this file are in seconds.
@@ -12,7 +12,7 @@ const STEP: u64 = 5;
 
 /// The timeline of one pair. All pairs have the same service address.
 #[derive(Clone, Copy)]
-struct Story {
+struct AlertTimeline {
     /// The first node is active before `until`, and the second one starting at `from`.
     until: u64,
     from: u64,
@@ -21,7 +21,7 @@ struct Story {
 }
 
 /// The metrics of one node at that moment.
-fn scrape(story: Story, pair: usize, node: usize, now: u64) -> String {
+fn scrape(story: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
     let mut status = samples::status();
     let names = ["a", "b"].map(|name| NodeName::new(&format!("{name}{pair}")).unwrap());
     for (at, one) in status.nodes.iter_mut().enumerate() {
@@ -35,12 +35,12 @@ fn scrape(story: Story, pair: usize, node: usize, now: u64) -> String {
     group.here = if serves[node] { ClaimState::Running } else { ClaimState::Idle };
     // The daemon answers later than Prometheus stamps the sample.
     group.since_ms = (now - since) * 1000 + 900;
-    group.period = Some(Period { on: group.owners.first().cloned(), for_ms: group.since_ms, exact: true });
+    group.period = Some(UptimePeriod { on: group.owners.first().cloned(), for_ms: group.since_ms, exact: true });
     crate::ctl::web::metrics::text(&seen(status))
 }
 
 /// The series of one pair, whose second node is scraped `offset` after the first.
-fn series(story: Story, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
+fn series(story: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
     let mut all: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (node, first) in [(0, 0), (1, offset)] {
         for (step, now) in
@@ -66,8 +66,8 @@ fn series(story: Story, pair: usize, interval: u64, offset: u64) -> Vec<Value> {
 
 /// Builds a test that runs each timeline at every scrape interval and phase, next to a healthy pair. Only `alerts` may
 /// fire; each has its name, its count per pair, and its delay after the latest fault.
-fn test(name: &str, stories: &[fn(u64) -> Story], alerts: &[(&str, usize, u64)]) -> Value {
-    let (mut input, mut pairs) = (series(Story { until: END, from: END, silent: [END; 2] }, 0, 15, 5), 0);
+fn test(name: &str, stories: &[fn(u64) -> AlertTimeline], alerts: &[(&str, usize, u64)]) -> Value {
+    let (mut input, mut pairs) = (series(AlertTimeline { until: END, from: END, silent: [END; 2] }, 0, 15, 5), 0);
     for interval in [15, 30, 60] {
         let moments = || (0..interval / STEP).map(|step| step * STEP);
         for (offset, moment) in moments().step_by(2).flat_map(|offset| moments().map(move |moment| (offset, moment))) {
@@ -92,20 +92,27 @@ fn test(name: &str, stories: &[fn(u64) -> Story], alerts: &[(&str, usize, u64)])
 
 #[test]
 fn alerts_fire_for_outages_and_split_brains_and_never_for_moves() {
-    const WELL: Story = Story { until: END, from: END, silent: [END; 2] };
+    const WELL: AlertTimeline = AlertTimeline { until: END, from: END, silent: [END; 2] };
     systole_lab::require_program("promtool");
     let unscraped = |nodes| ("SystoleNotScraped", nodes, 360);
     let tests = [
         test(
             "moves",
-            &[|at| Story { until: at, from: at, ..WELL }, |at| Story { until: at, from: at + 12, ..WELL }],
+            &[
+                |at| AlertTimeline { until: at, from: at, ..WELL },
+                |at| AlertTimeline { until: at, from: at + 12, ..WELL },
+            ],
             &[],
         ),
-        test("a takeover", &[|at| Story { until: at, from: at + 3, silent: [at, END] }], &[unscraped(1)]),
-        test("the page of the owner is down", &[|at| Story { silent: [at, END], ..WELL }], &[unscraped(1)]),
-        test("an outage", &[|at| Story { until: at, ..WELL }], &[("SystoleNobodyServes", 1, 75)]),
-        test("a split brain", &[|at| Story { from: at, ..WELL }], &[("SystoleTwoServe", 1, 60)]),
-        test("both are off", &[|at| Story { silent: [at; 2], ..WELL }], &[("SystoleNoFigures", 1, 120), unscraped(2)]),
+        test("a takeover", &[|at| AlertTimeline { until: at, from: at + 3, silent: [at, END] }], &[unscraped(1)]),
+        test("the page of the owner is down", &[|at| AlertTimeline { silent: [at, END], ..WELL }], &[unscraped(1)]),
+        test("an outage", &[|at| AlertTimeline { until: at, ..WELL }], &[("SystoleNobodyServes", 1, 75)]),
+        test("a split brain", &[|at| AlertTimeline { from: at, ..WELL }], &[("SystoleTwoServe", 1, 60)]),
+        test(
+            "both are off",
+            &[|at| AlertTimeline { silent: [at; 2], ..WELL }],
+            &[("SystoleNoFigures", 1, 120), unscraped(2)],
+        ),
     ];
     let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/monitoring/systole.rules.yml");
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -1,27 +1,27 @@
 //! Tests the headline and the safeguards of the status page.
 
 use super::{samples, seen};
-use crate::ctl::web::view::{self, Tone};
-use systole_core::Status;
-use systole_core::readiness::{Check, FencePoll, SwitchTest};
+use crate::ctl::web::view::{self, ViewSeverity};
+use systole_core::ClusterStatus;
+use systole_core::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
 use systole_core::status::GroupStatus;
 
 #[test]
 fn the_headline_names_what_stands_worst_among_fifty_groups() {
-    type Change = fn(&mut Status);
-    let cases: [(Change, Tone, &str, &str); 6] = [
-        (|_| {}, Tone::Fine, "50 groups run on alpha", "g0"),
-        (|s| s.groups.truncate(1), Tone::Fine, "g0 runs on alpha", "g0"),
-        (|s| s.groups[49].owners.clear(), Tone::Down, "g49 is down", "g49"),
+    type Change = fn(&mut ClusterStatus);
+    let cases: [(Change, ViewSeverity, &str, &str); 6] = [
+        (|_| {}, ViewSeverity::Fine, "50 groups run on alpha", "g0"),
+        (|s| s.groups.truncate(1), ViewSeverity::Fine, "g0 runs on alpha", "g0"),
+        (|s| s.groups[49].owners.clear(), ViewSeverity::Down, "g49 is down", "g49"),
         // A group that is still starting counts as down.
-        (|s| s.groups[7].starting.push(s.node.clone()), Tone::Down, "g7 is down", "g7"),
+        (|s| s.groups[7].starting.push(s.node.clone()), ViewSeverity::Down, "g7 is down", "g7"),
         (
             |s| s.groups[40..].iter_mut().for_each(|one| one.owners.clear()),
-            Tone::Down,
+            ViewSeverity::Down,
             "10 of 50 groups are down",
             "g40",
         ),
-        (|s| s.groups[9].owners.push(s.nodes[1].name.clone()), Tone::Down, "g9 is active on two nodes", "g9"),
+        (|s| s.groups[9].owners.push(s.nodes[1].name.clone()), ViewSeverity::Down, "g9 is active on two nodes", "g9"),
     ];
     for (change, tone, headline, first) in cases {
         let mut status = samples::status();
@@ -36,8 +36,8 @@ fn the_headline_names_what_stands_worst_among_fifty_groups() {
 #[test]
 fn the_page_and_status_show_each_safeguard_with_its_result_and_age() {
     let mut status = samples::status();
-    let test = SwitchTest::Failed("beta stayed on".into());
-    status.safeguards.push(Check::of_fence(
+    let test = FenceTestResult::Failed("beta stayed on".into());
+    status.safeguards.push(SafeguardCheck::of_fence(
         "the fence of beta".into(),
         &status.nodes[1].name,
         &test,

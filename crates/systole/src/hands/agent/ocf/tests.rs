@@ -1,11 +1,11 @@
 //! Tests with the agents of the resource-agents package, in private namespaces.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, in_private_network, write_script};
+use crate::hands::executor::ExecutorOptions;
+use crate::hands::testing::{ExecutorFixture, in_private_network, write_script};
 use rustix::mount::{MountFlags, mount};
 use systole_config::ResourceKind;
-use systole_core::{Condition, JobKind, Outcome};
+use systole_core::{GroupCondition, JobKind, JobOutcome};
 
 #[test]
 fn timeouts_are_found_in_every_spelling_that_agents_use() {
@@ -13,9 +13,9 @@ fn timeouts_are_found_in_every_spelling_that_agents_use() {
                <action name=\"monitor\" depth=\"0\"  timeout=\"30\" interval=\"1\"/>\
                <action name=\"monitor\" timeout=\"1500ms\" role=\"Promoted\" /><action name=\"notify\" timeout=\"9h\"/>";
     let seconds = |n| Some(Duration::from_secs(n));
-    let stated = Stated { start: seconds(20), stop: seconds(120), monitor: seconds(30), interval: seconds(1) };
+    let stated = DeclaredTiming { start: seconds(20), stop: seconds(120), monitor: seconds(30), interval: seconds(1) };
     assert_eq!(timeouts(xml), stated);
-    assert_eq!(timeouts("<action name=\"start\" timeout=\"soon\"/><action"), Stated::default());
+    assert_eq!(timeouts("<action name=\"start\" timeout=\"soon\"/><action"), DeclaredTiming::default());
 }
 
 #[test]
@@ -33,8 +33,8 @@ fn ocf(agent: &str, arguments: &str) -> Resource {
         word: format!("ocf:heartbeat:{agent}"),
         kind,
         arguments,
-        watching: systole_config::Watching::default(),
-        copy: None,
+        watching: systole_config::ServiceOptions::default(),
+        replica_script: None,
     }
 }
 
@@ -52,28 +52,33 @@ fn the_real_dummy_starts_is_monitored_and_stops() {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("state");
         let dummy = ocf("Dummy", &format!("state={}", state.display()));
-        let agent = Ocf::new("heartbeat", "Dummy", &dummy, "g", Arc::new(crate::hands::testing::environment()));
-        assert_eq!(agent.limits(Limits::default()).await.start, Duration::from_secs(20), "its metadata say 20s");
-        let mut bench = Bench::new(vec![vec![dummy]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let agent = OcfAgent::new("heartbeat", "Dummy", &dummy, "g", Arc::new(crate::hands::testing::environment()));
+        assert_eq!(
+            agent.limits(ActionTimeouts::default()).await.start,
+            Duration::from_secs(20),
+            "its metadata say 20s"
+        );
+        let mut bench = ExecutorFixture::new(vec![vec![dummy]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         assert!(state.exists());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
         std::fs::remove_file(&state).unwrap();
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         assert!(!state.exists());
     });
 }
 
 #[test]
-fn an_agent_that_came_late_is_asked_again_for_its_times() {
+fn metadata_is_read_again_after_a_failure() {
     in_private_network(|| async {
         let place = "/usr/lib/ocf/resource.d/heartbeat";
         fresh(place);
-        let late = Ocf::new("heartbeat", "Late", &ocf("Late", ""), "g", Arc::new(crate::hands::testing::environment()));
-        let usual = Limits::default();
+        let late =
+            OcfAgent::new("heartbeat", "Late", &ocf("Late", ""), "g", Arc::new(crate::hands::testing::environment()));
+        let usual = ActionTimeouts::default();
         assert_eq!(late.limits(usual).await.start, usual.start);
         let script = "#!/bin/sh\necho '<action name=\"start\" timeout=\"33s\" />'\n";
         write_script(&std::path::Path::new(place).join("Late"), script);
@@ -85,7 +90,7 @@ fn an_agent_that_came_late_is_asked_again_for_its_times() {
 
 /// The agent needs a tool that has been removed.
 #[test]
-fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
+fn running_resource_with_a_missing_tool_is_degraded() {
     in_private_network(|| async {
         let place = "/usr/lib/ocf/resource.d/heartbeat";
         fresh(place);
@@ -93,29 +98,30 @@ fn what_runs_and_cannot_be_asked_any_more_is_not_taken_for_stopped() {
         let there = dir.path().join("tool");
         let script = format!("#!/bin/sh\n[ -e {} ] || exit 5\n", there.display());
         write_script(&std::path::Path::new(place).join("Disk"), &script);
-        let disk = Ocf::new("heartbeat", "Disk", &ocf("Disk", ""), "g", Arc::new(crate::hands::testing::environment()));
-        let (limits, turn) = (Limits::default(), Turn::default());
-        assert_eq!(disk.status(&limits, &turn).await, State::Stopped, "it cannot run here");
+        let disk =
+            OcfAgent::new("heartbeat", "Disk", &ocf("Disk", ""), "g", Arc::new(crate::hands::testing::environment()));
+        let (limits, turn) = (ActionTimeouts::default(), ProcessLock::default());
+        assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Stopped, "it cannot run here");
         std::fs::write(&there, "").unwrap();
-        assert_eq!(disk.status(&limits, &turn).await, State::Running);
+        assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Running);
         std::fs::remove_file(&there).unwrap();
-        assert!(matches!(disk.status(&limits, &turn).await, State::Degraded(_)));
-        assert!(disk.act(Action::Stop, &limits, &turn).await.is_err());
-        assert!(matches!(disk.status(&limits, &turn).await, State::Degraded(_)), "its stop has failed");
+        assert!(matches!(disk.status(&limits, &turn).await, AgentStatus::Degraded(_)));
+        assert!(disk.act(AgentAction::Stop, &limits, &turn).await.is_err());
+        assert!(matches!(disk.status(&limits, &turn).await, AgentStatus::Degraded(_)), "its stop has failed");
     });
 }
 
 #[test]
-fn what_cannot_run_here_fails_a_start_with_its_reason_and_is_nothing_to_stop() {
+fn unusable_agent_fails_start_but_not_stop() {
     in_private_network(|| async {
         fresh("/run");
         for (resource, says) in
             [(ocf("NoSuchAgent", ""), "No such file"), (ocf("Dummy", "/dev/sdb1"), "must have the form name=value")]
         {
-            let mut bench = Bench::new(vec![vec![resource]], &Surroundings::default());
-            let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+            let mut bench = ExecutorFixture::new(vec![vec![resource]], &ExecutorOptions::default());
+            let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
             assert!(why.contains(says), "{why}");
-            assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         }
     });
 }
@@ -126,8 +132,8 @@ fn a6_an_agent_whose_monitor_denies_its_start_fails_the_group() {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         let path = std::path::Path::new("/usr/lib/ocf/resource.d/heartbeat/Liar");
         write_script(path, "#!/bin/sh\ncase $1 in\nmonitor) exit 7;;\nesac\nexit 0\n");
-        let mut bench = Bench::new(vec![vec![ocf("Liar", "")]], &Surroundings::default());
-        let Outcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
+        let mut bench = ExecutorFixture::new(vec![vec![ocf("Liar", "")]], &ExecutorOptions::default());
+        let JobOutcome::Failed { why } = bench.work(0, JobKind::Start).await else { panic!("it started") };
         assert_eq!(why, "ocf:heartbeat:Liar: start succeeded, but the service is not running");
     });
 }
@@ -142,8 +148,8 @@ fn agents_see_their_parameters_and_who_they_are() {
         let script = format!("#!/bin/sh\n[ $1 = start ] && env | grep OCF_ | sort > {}\nexit 0\n", seen.display());
         write_script(path, &script);
         let base = Arc::new(crate::hands::testing::environment());
-        let agent = Ocf::new("heartbeat", "Look", &ocf("Look", "a=1::b=x=$(y)"), "g", base);
-        agent.act(Action::Start, &Limits::default(), &Turn::default()).await.unwrap();
+        let agent = OcfAgent::new("heartbeat", "Look", &ocf("Look", "a=1::b=x=$(y)"), "g", base);
+        agent.act(AgentAction::Start, &ActionTimeouts::default(), &ProcessLock::default()).await.unwrap();
         let seen = std::fs::read_to_string(&seen).unwrap();
         let instance = instance("g", "ocf:heartbeat:Look");
         let wanted = format!(
@@ -169,34 +175,34 @@ fn with_functions(name: &str, monitor: &str) -> Resource {
 }
 
 #[test]
-fn an_agent_that_denies_every_first_look_runs_after_its_start() {
+fn monitor_after_start_is_not_a_probe() {
     in_private_network(|| async {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         fresh("/run");
         // The `dnsupdate` agent behaves like this.
         let first = with_functions("First", "ocf_is_probe && exit 7");
-        let mut bench = Bench::new(vec![vec![first]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(vec![vec![first]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }
 
 #[test]
-fn what_runs_and_is_not_well_runs() {
+fn degraded_resource_counts_as_running() {
     in_private_network(|| async {
         fresh("/usr/lib/ocf/resource.d/heartbeat");
         fresh("/run");
         let mut ill = with_functions("Ill", "[ -e /run/Ill ] && { echo one disk of two; exit 190; }");
         let every = Duration::from_millis(20);
-        ill.watching.monitor = Some(systole_config::watching::Monitor::Every(every));
-        let mut bench = Bench::new(vec![vec![ill]], &Surroundings::default());
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
+        ill.watching.monitor = Some(systole_config::watching::MonitorInterval::Every(every));
+        let mut bench = ExecutorFixture::new(vec![vec![ill]], &ExecutorOptions::default());
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
         bench
             .note("Services ocf:heartbeat:Ill is running but unhealthy: monitor ended with exit code 190: one disk of two")
             .await;
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
     });
 }

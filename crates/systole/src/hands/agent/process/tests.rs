@@ -2,11 +2,11 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{LONG, UNTIL_TIMEOUT_IS_ARMED, hanging_disk, in_private_network, skip_time, until};
-use crate::machine::family::Kin;
+use crate::machine::family::ProcessStat;
 use rustix::mount::UnmountFlags;
 
-fn shell(script: &str, deadline: Duration) -> Call {
-    Call {
+fn shell(script: &str, deadline: Duration) -> ProgramCall {
+    ProgramCall {
         program: "/bin/sh".into(),
         arguments: vec!["-c".into(), script.into()],
         environment: vec![("PATH".into(), "/usr/bin:/bin".into()), ("HA_CURHOST".into(), "alpha".into())],
@@ -15,13 +15,13 @@ fn shell(script: &str, deadline: Duration) -> Call {
 }
 
 fn lives(pid: &str) -> bool {
-    Kin::of(pid.trim().parse().unwrap()).is_some()
+    ProcessStat::of(pid.trim().parse().unwrap()).is_some()
 }
 
 #[tokio::test]
 async fn nothing_of_our_own_environment_input_or_directory_is_inherited() {
     let call = shell("env; pwd; read x || echo no input", LONG);
-    let text = call.run(&Turn::default()).await.unwrap().output.text();
+    let text = call.run(&ProcessLock::default()).await.unwrap().output.text();
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
     assert_eq!(lines, ["/", "HA_CURHOST=alpha", "PATH=/usr/bin:/bin", "PWD=/", "no input"]);
@@ -33,10 +33,10 @@ fn a_program_on_a_disk_that_does_not_answer_keeps_nobody_else_waiting() {
     in_private_network(|| async {
         let place = tempfile::tempdir().unwrap();
         let disk = hanging_disk(place.path());
-        let call = Call { program: place.path().join("shop"), ..shell("", LONG) };
-        let turn = Turn::default();
+        let call = ProgramCall { program: place.path().join("shop"), ..shell("", LONG) };
+        let turn = ProcessLock::default();
         let (hangs, ()) = tokio::join!(biased; call.run(&turn), async {
-            let runs = shell("echo well", LONG).run(&Turn::default()).await;
+            let runs = shell("echo well", LONG).run(&ProcessLock::default()).await;
             assert_eq!(runs.unwrap().output.text(), "well\n");
             skip_time(LONG).await;
         });
@@ -59,7 +59,7 @@ async fn a_process_that_ignores_term_is_killed_at_its_deadline_with_all_it_start
          setsid sleep 1000 & echo $! $$ >> {0}.new; mv {0}.new {0}; wait",
         file.display()
     );
-    let turn = Turn::default();
+    let turn = ProcessLock::default();
     let (ended, ()) = tokio::join!(shell(&script, LONG).run(&turn), async {
         until("it hangs", || file.exists()).await;
         skip_time(LONG).await;
@@ -83,15 +83,15 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
          echo started",
         file.display()
     );
-    let finished = shell(&script, LONG).run(&Turn::default()).await.unwrap();
+    let finished = shell(&script, LONG).run(&ProcessLock::default()).await.unwrap();
     assert!(finished.status.success());
     assert_eq!(finished.output.text(), "started\n");
     let left = finished.left.expect("the daemon was seen");
-    assert!(left.lives());
+    assert!(left.is_alive());
     std::fs::write(file.with_extension("go"), "").unwrap();
     until("daemon wrote all", || file.with_extension("ok").exists()).await;
     left.signal(Signal::KILL);
-    until("daemon gone", || !left.lives()).await;
+    until("daemon gone", || !left.is_alive()).await;
 }
 
 /// Otherwise the daemon would get SIGPIPE on its next write after an upgrade of Systole.
@@ -102,7 +102,7 @@ fn a_daemon_keeps_its_pipe_when_this_program_ends() {
     let (go, said) = (go.display(), said.display());
     let script = format!("(until [ -e {go} ]; do sleep 0.01; done; head -c 200000 /dev/zero && touch {said}) & :");
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let finished = runtime().block_on(shell(&script, LONG).run(&Turn::default())).unwrap();
+    let finished = runtime().block_on(shell(&script, LONG).run(&ProcessLock::default())).unwrap();
     assert!(finished.left.is_some());
     std::fs::write(dir.path().join("go"), "").unwrap();
     runtime().block_on(until("it has said all", || dir.path().join("said").exists()));
@@ -111,17 +111,17 @@ fn a_daemon_keeps_its_pipe_when_this_program_ends() {
 #[tokio::test]
 async fn a_hundred_megabytes_are_drained_and_only_the_ends_kept() {
     let script = "echo head; head -c 100000000 /dev/zero; echo; echo tail; exit 3";
-    let finished = shell(script, 10 * LONG).run(&Turn::default()).await.unwrap();
-    assert_eq!(exit_words(finished.status), "exit code 3");
+    let finished = shell(script, 10 * LONG).run(&ProcessLock::default()).await.unwrap();
+    assert_eq!(describe_exit(finished.status), "exit code 3");
     let text = finished.output.text();
     assert!(text.starts_with("head\n") && text.ends_with("\ntail\n") && text.len() < 70_000);
 }
 
 #[tokio::test]
-async fn losing_interest_kills_the_family_before_the_next_one_runs() {
+async fn cancellation_kills_descendants_before_releasing_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("pid");
-    let turn = Turn::default();
+    let turn = ProcessLock::default();
     let script =
         format!("trap '' TERM; echo $$ > {0}.new; mv {0}.new {0}; while :; do sleep 1000; done", file.display());
     let call = shell(&script, LONG);
@@ -136,7 +136,8 @@ async fn losing_interest_kills_the_family_before_the_next_one_runs() {
 
 #[tokio::test]
 async fn a_missing_program_is_named() {
-    let call = Call { program: "/nonexistent/agent".into(), arguments: vec![], environment: vec![], deadline: LONG };
-    let text = call.run(&Turn::default()).await.unwrap_err().to_string();
+    let call =
+        ProgramCall { program: "/nonexistent/agent".into(), arguments: vec![], environment: vec![], deadline: LONG };
+    let text = call.run(&ProcessLock::default()).await.unwrap_err().to_string();
     assert!(text.starts_with("cannot run /nonexistent/agent: No such file"), "{text}");
 }

@@ -1,19 +1,19 @@
 //! Interprets the output of a script's `status` action.
 
-use super::Contract;
+use super::StatusConvention;
 
 /// Words that mean "stopped", besides `not ... running`.
 const STOPPED: [&str; 6] = ["stopped", "dead", "inactive", "down", "unused", "not started"];
 
 /// Returns whether the output means "running", or `None` if it is inconclusive. A line with `not`, a blank and later
 /// `running` means stopped. Otherwise `running` or `OK` anywhere means running.
-pub fn runs(text: &str, contract: Contract) -> Option<bool> {
+pub fn runs(text: &str, contract: StatusConvention) -> Option<bool> {
     let denied = text.lines().any(says_not_running);
     let affirms = |text: &str| ["running", "Running", "OK"].iter().any(|word| text.contains(word));
     let affirmed = match contract {
-        Contract::ResourceD | Contract::Replica => !denied && affirms(text),
+        StatusConvention::ResourceD | StatusConvention::Replica => !denied && affirms(text),
         // Output from systemctl includes journal lines, which may contain anything.
-        Contract::Lsb => text.lines().any(|line| affirms(line) && !says_not_running(line)),
+        StatusConvention::Lsb => text.lines().any(|line| affirms(line) && !says_not_running(line)),
     };
     let stopped = || {
         let lower = text.to_ascii_lowercase();
@@ -24,13 +24,13 @@ pub fn runs(text: &str, contract: Contract) -> Option<bool> {
 
 /// Whether the output is from systemctl and shows only that the unit was started, because the unit is generated from
 /// the script or has no process.
-pub fn is_empty(text: &str) -> bool {
+pub fn is_uninformative(text: &str) -> bool {
     let generated = of_systemd(text, "Loaded: ").is_some_and(|loaded| loaded.contains("/init.d/"));
     generated || of_systemd(text, "Active: ").is_some_and(|state| state.starts_with("active (exited)"))
 }
 
 /// Returns `activating` or `deactivating` if the output is from systemctl and shows that state.
-pub fn on_its_way(text: &str) -> Option<&str> {
+pub fn transition(text: &str) -> Option<&str> {
     let word = of_systemd(text, "Active: ")?.split_whitespace().next()?;
     ["activating", "deactivating"].contains(&word).then_some(word)
 }
@@ -57,10 +57,10 @@ mod tests {
     #[test]
     fn the_text_rules_of_the_contract() {
         for stopped in ["is not running", "NOT Running", "Resource is stopped", "not  really running", "Not\trunning"] {
-            assert_eq!(runs(stopped, Contract::ResourceD), Some(false), "{stopped:?}");
+            assert_eq!(runs(stopped, StatusConvention::ResourceD), Some(false), "{stopped:?}");
         }
         for nothing in ["", "ok", "RUNNING", "Usage: x {start|stop}", "filed: no process found"] {
-            assert_eq!(runs(nothing, Contract::ResourceD), None, "{nothing:?}");
+            assert_eq!(runs(nothing, StatusConvention::ResourceD), None, "{nothing:?}");
         }
         for running in [
             "Running OK",
@@ -72,17 +72,21 @@ mod tests {
             "notrunning",
             "it is not\nrunning",
         ] {
-            assert_eq!(runs(running, Contract::ResourceD), Some(true), "{running:?}");
+            assert_eq!(runs(running, StatusConvention::ResourceD), Some(true), "{running:?}");
         }
         let generated =
             "x.service - LSB: x\n     Loaded: loaded (/etc/init.d/x; generated)\n     Active: inactive (dead)\n";
         let exited =
             "     Loaded: loaded (/lib/systemd/system/x.service; enabled)\n     Active: active (exited) since\n";
-        assert!(is_empty(generated) && is_empty(exited) && !is_empty(&exited.replace("exited", "running")));
+        assert!(
+            is_uninformative(generated)
+                && is_uninformative(exited)
+                && !is_uninformative(&exited.replace("exited", "running"))
+        );
         let going = exited.replace("active (exited)", "deactivating (stop-sigterm)");
-        assert_eq!([exited, &going, "Active: activating"].map(on_its_way), [None, Some("deactivating"), None]);
+        assert_eq!([exited, &going, "Active: activating"].map(transition), [None, Some("deactivating"), None]);
         let both = "is running\nbut x is not running\n";
-        assert_eq!(runs(both, Contract::ResourceD), Some(false), "one such line is enough");
-        assert_eq!(runs(both, Contract::Lsb), Some(true), "the other may be a line of its log");
+        assert_eq!(runs(both, StatusConvention::ResourceD), Some(false), "one such line is enough");
+        assert_eq!(runs(both, StatusConvention::Lsb), Some(true), "the other may be a line of its log");
     }
 }

@@ -20,18 +20,18 @@ pub const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
 /// The system bus, connected when first needed and again after it was lost.
 #[derive(Debug, Clone, Default)]
-pub struct Bus {
+pub struct SystemdBus {
     connection: Arc<Mutex<Option<Connection>>>,
     /// The bus address and root directory of a separate systemd, for tests.
     other: Option<(String, PathBuf)>,
 }
 
-impl Bus {
+impl SystemdBus {
     /// The bus of a systemd that has another root.
     #[cfg(test)]
-    pub fn below(root: PathBuf) -> Bus {
+    pub fn below(root: PathBuf) -> SystemdBus {
         let address = format!("unix:path={}", root.join("run/dbus/system_bus_socket").display());
-        Bus { other: Some((address, root)), ..Bus::default() }
+        SystemdBus { other: Some((address, root)), ..SystemdBus::default() }
     }
 
     /// Returns the root directory of this systemd.
@@ -64,7 +64,11 @@ impl Bus {
 
     /// Keeps a unit loaded during `work`. systemd unloads an inactive, unreferenced unit and loses its condition
     /// results. It would then reread the unit files for every query, which delays a failover.
-    pub async fn keeping<T>(&self, name: &str, work: impl Future<Output = zbus::Result<T>>) -> zbus::Result<T> {
+    pub async fn with_unit_loaded<T>(
+        &self,
+        name: &str,
+        work: impl Future<Output = zbus::Result<T>>,
+    ) -> zbus::Result<T> {
         let manager = self.manager().await?;
         let kept = manager.call::<_, _, ()>("RefUnit", &name).await.is_ok();
         let result = work.await;
@@ -93,7 +97,7 @@ pub async fn next(signals: &mut [SignalStream<'_>]) -> zbus::Result<Message> {
 
 /// Awaits `call` and returns the signals that arrived meanwhile. They must be drained, because zbus stops reading
 /// replies when a signal queue is full.
-pub async fn beside<T>(
+pub async fn while_draining<T>(
     signals: &mut [SignalStream<'_>],
     call: impl Future<Output = zbus::Result<T>>,
 ) -> (zbus::Result<T>, Vec<Message>) {
@@ -129,6 +133,6 @@ pub async fn within<T>(limit: Duration, work: impl Future<Output = zbus::Result<
 }
 
 /// Whether `error` is the D-Bus error whose name ends in `name`.
-pub fn is(error: &zbus::Error, name: &str) -> bool {
+pub fn is_method_error(error: &zbus::Error, name: &str) -> bool {
     matches!(error, zbus::Error::MethodError(full, ..) if full.as_str().ends_with(name))
 }

@@ -1,10 +1,10 @@
 //! Tracks the state changes of a monitored unit and its workers, and decides which of them are failures.
 
-use super::Unit;
-use super::seen::{Doing, Seen};
-use super::whole::Whole;
-use crate::hands::agent::{Limits, State};
-use crate::hands::services::What;
+use super::SystemdUnit;
+use super::seen::{UnitActivity, UnitSnapshot};
+use super::whole::UnitTree;
+use crate::hands::agent::{ActionTimeouts, AgentStatus};
+use crate::hands::services::ServiceActivity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,9 +14,9 @@ const PAUSE: Duration = Duration::from_secs(60);
 
 /// The state of a unit and its workers since monitoring began.
 #[derive(Debug)]
-pub struct Course {
+pub struct UnitHistory {
     /// How long a unit may stay in `deactivating` without a stop job.
-    patience: Duration,
+    deactivation_timeout: Duration,
     /// Units that have run.
     ran: BTreeSet<String>,
     /// The units in transition, each with its state and the time at which it entered it.
@@ -27,60 +27,61 @@ pub struct Course {
     pub due: Option<Instant>,
 }
 
-impl Course {
+impl UnitHistory {
     /// Starts an empty history, with the timeout for unrequested deactivation.
-    pub fn new(patience: Duration) -> Course {
+    pub fn new(patience: Duration) -> UnitHistory {
         let (ran, moving, restarts) = Default::default();
-        Course { patience, ran, moving, restarts, due: None }
+        UnitHistory { deactivation_timeout: patience, ran, moving, restarts, due: None }
     }
 
     /// Returns the state to show in `status`, if it is unusual.
-    pub fn told(&self, whole: &Whole) -> Option<What> {
+    pub fn reported_state(&self, whole: &UnitTree) -> Option<ServiceActivity> {
         if let Some((state, _)) = self.moving.values().next() {
-            return Some(What::OnItsWay(state.clone()));
+            return Some(ServiceActivity::InTransition(state.clone()));
         }
         match whole.state() {
-            State::Degraded(why) => Some(What::Degraded(why)),
-            _ => whole.is_blind().then_some(What::NotWatched),
+            AgentStatus::Degraded(why) => Some(ServiceActivity::Degraded(why)),
+            _ => whole.is_unmonitorable().then_some(ServiceActivity::NotWatched),
         }
     }
 
     /// Returns when the unit entered its state, and the timeout for it. There is none if systemd enforces its own.
-    fn limit(&mut self, unit: &Seen) -> (Instant, Option<Duration>) {
+    fn limit(&mut self, unit: &UnitSnapshot) -> (Instant, Option<Duration>) {
         let (state, since) =
             self.moving.entry(unit.name.clone()).or_insert_with(|| (unit.state.clone(), Instant::now()));
         if *state != unit.state {
             (*state, *since) = (unit.state.clone(), Instant::now());
         }
         let limit = match state.as_str() {
-            _ if unit.pauses() => Some(PAUSE),
-            "deactivating" if !unit.asked => Some(self.patience),
+            _ if unit.awaits_restart() => Some(PAUSE),
+            "deactivating" if !unit.has_job => Some(self.deactivation_timeout),
             // Be generous: a database may be in crash recovery.
-            _ => unit.endless.then_some(Limits::default().start),
+            _ => unit.endless.then_some(ActionTimeouts::default().start),
         };
         (*since, limit)
     }
 }
 
-impl Unit {
+impl SystemdUnit {
     /// Returns the reason if the unit has failed. A worker that was never seen running is ignored, because it may not
     /// be meant to run on this node.
-    pub fn failure(&self, whole: &Whole, course: &mut Course) -> Option<String> {
+    pub fn failure(&self, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
         course.due = None;
         if let Some(why) = whole.units().find_map(|unit| self.failure_of(unit, whole, course)) {
             return Some(why);
         }
-        let nobody_works = whole.unit.doing == Doing::Stays && whole.state() == State::Stopped;
-        let by_hand = whole.units().any(|unit| unit.asked);
-        if nobody_works && !by_hand { whole.dead().map(|part| part.end(&part.name)) } else { None }
+        let nobody_works =
+            whole.unit.doing == UnitActivity::ActiveWithoutProcess && whole.state() == AgentStatus::Stopped;
+        let by_hand = whole.units().any(|unit| unit.has_job);
+        if nobody_works && !by_hand { whole.dead().map(|part| part.describe_exit(&part.name)) } else { None }
     }
 
-    fn failure_of(&self, unit: &Seen, whole: &Whole, course: &mut Course) -> Option<String> {
+    fn failure_of(&self, unit: &UnitSnapshot, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
         let own = unit.name == whole.unit.name;
         let name = if own { &self.name } else { &unit.name };
         let ran = course.ran.contains(&unit.name);
         let before = course.restarts.insert(unit.name.clone(), unit.restarts).unwrap_or(unit.restarts);
-        let works = matches!(unit.doing, Doing::Runs | Doing::Waits);
+        let works = matches!(unit.doing, UnitActivity::Runs | UnitActivity::OnDemand);
         if !own && !ran && !works {
             return None;
         }
@@ -92,20 +93,20 @@ impl Unit {
         if works {
             course.ran.insert(unit.name.clone());
         }
-        if unit.is_on_its_way() {
-            return self.late(name, unit, course);
+        if unit.is_in_transition() {
+            return self.transition_timeout(name, unit, course);
         }
         course.moving.remove(&unit.name);
         match unit.doing {
-            Doing::Stays if ran && whole.parts.is_empty() => {
+            UnitActivity::ActiveWithoutProcess if ran && whole.parts.is_empty() => {
                 Some(format!("{name} has no processes left (see: systemctl status {name})"))
             }
-            Doing::Rests if !unit.asked && (ran || !unit.once) => Some(unit.end(name)),
+            UnitActivity::Inactive if !unit.has_job && (ran || !unit.once) => Some(unit.describe_exit(name)),
             _ => None,
         }
     }
 
-    fn late(&self, name: &str, unit: &Seen, course: &mut Course) -> Option<String> {
+    fn transition_timeout(&self, name: &str, unit: &UnitSnapshot, course: &mut UnitHistory) -> Option<String> {
         let (since, limit) = course.limit(unit);
         let (limit, see) = (limit?, format!("(see: systemctl status {name})"));
         if since.elapsed() < limit {
@@ -114,7 +115,7 @@ impl Unit {
             return None;
         }
         let (state, seconds) = (&unit.state, limit.as_secs());
-        if unit.pauses() {
+        if unit.awaits_restart() {
             return Some(format!("{name} exited, and systemd has not restarted it within {seconds} s {see}"));
         }
         self.hung.lock().insert(unit.name.clone());

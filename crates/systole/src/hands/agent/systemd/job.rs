@@ -1,14 +1,14 @@
 //! Queues a systemd job and waits for its result. systemd enforces the unit's own timeouts.
 
-use super::bus::{UNIT, beside, is, next, proxy};
+use super::bus::{UNIT, is_method_error, next, proxy, while_draining};
 use std::time::Duration;
 use tokio::time::timeout;
 use zbus::{Message, OwnedObjectPath, Proxy};
 
 /// The interval for polling the job, because `JobRemoved` can be lost during `systemctl daemon-reexec`.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How many consecutive polls may fail. systemd does not respond while it re-executes.
-const LOOKS: u32 = 15;
+const FAILED_POLLS_MAX: u32 = 15;
 
 /// Queues a job and waits for its result.
 pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str) -> zbus::Result<String> {
@@ -16,11 +16,11 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
     let order = async {
         match manager.call::<_, _, OwnedObjectPath>(method, &(unit, mode)).await {
             // A unit that is not loaded is not running.
-            Err(error) if method == "StopUnit" && is(&error, "NoSuchUnit") => Ok(None),
+            Err(error) if method == "StopUnit" && is_method_error(&error, "NoSuchUnit") => Ok(None),
             job => job.map(Some),
         }
     };
-    let (job, mut seen) = beside(&mut removed, order).await;
+    let (job, mut seen) = while_draining(&mut removed, order).await;
     let Some(job) = job? else { return Ok("done".to_owned()) };
     let mut failed = 0;
     loop {
@@ -29,20 +29,20 @@ pub async fn run(manager: &Proxy<'static>, method: &str, unit: &str, mode: &str)
                 return Ok(result);
             }
         }
-        if let Ok(signal) = timeout(LOOK, next(&mut removed)).await {
+        if let Ok(signal) = timeout(POLL_INTERVAL, next(&mut removed)).await {
             seen.push(signal?);
             continue;
         }
         let silent = || Err(zbus::Error::Failure("no response".to_owned()));
-        let look = async { timeout(LOOK, is_there(manager, &job)).await.unwrap_or_else(|_| silent()) };
+        let look = async { timeout(POLL_INTERVAL, is_there(manager, &job)).await.unwrap_or_else(|_| silent()) };
         let there;
-        (there, seen) = beside(&mut removed, look).await;
+        (there, seen) = while_draining(&mut removed, look).await;
         match there {
             Ok(true) => failed = 0,
             // Signals that arrived meanwhile may still hold the result.
             Ok(false) if seen.is_empty() => return outcome(manager, unit, method == "StopUnit").await,
             Ok(false) => {}
-            Err(error) if failed == LOOKS => return Err(error),
+            Err(error) if failed == FAILED_POLLS_MAX => return Err(error),
             Err(_) => failed += 1,
         }
     }
@@ -57,7 +57,7 @@ async fn is_there(manager: &Proxy<'_>, job: &OwnedObjectPath) -> zbus::Result<bo
     let number: u32 = job.rsplit('/').next().and_then(|number| number.parse().ok()).unwrap_or_default();
     match manager.call::<_, _, OwnedObjectPath>("GetJob", &number).await {
         Ok(_) => Ok(true),
-        Err(error) if is(&error, "NoSuchJob") => Ok(false),
+        Err(error) if is_method_error(&error, "NoSuchJob") => Ok(false),
         Err(error) => Err(error),
     }
 }

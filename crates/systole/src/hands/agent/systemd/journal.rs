@@ -1,6 +1,6 @@
 //! Quotes the last journal lines of a unit that failed to start, because D-Bus does not give the cause.
 
-use crate::hands::agent::process::{Call, Turn};
+use crate::hands::agent::process::{ProcessLock, ProgramCall};
 use crate::text::clean;
 use serde::Deserialize;
 use std::path::Path;
@@ -13,7 +13,7 @@ const LINES: usize = 4;
 const CHARS: usize = 360;
 
 #[derive(Deserialize)]
-struct Entry {
+struct JournalEntry {
     #[serde(rename = "MESSAGE")]
     message: String,
     #[serde(rename = "_PID")]
@@ -28,9 +28,9 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
     if !root.join("run/systemd/journal/socket").exists() {
         return String::new();
     }
-    let turn = Turn::default();
+    let turn = ProcessLock::default();
     // The last lines of the service may still wait in journald's socket.
-    let _ = Call::plain(program.clone(), ["--sync"], TIMEOUT).run(&turn).await;
+    let _ = ProgramCall::plain(program.clone(), ["--sync"], TIMEOUT).run(&turn).await;
     // The instances do the work of a unit such as postgresql.service.
     let selection = [
         format!("--unit={unit}"),
@@ -38,13 +38,13 @@ pub async fn quote(root: &Path, unit: &str, since_ms: u64) -> String {
         format!("--since=@{}.{:03}", since_ms / 1000, since_ms % 1000),
     ];
     let format = ["--lines=30", "--output=json", "--output-fields=MESSAGE,_PID"].map(str::to_owned);
-    let finished = Call::plain(program, [selection, format].concat(), TIMEOUT).run(&turn).await;
+    let finished = ProgramCall::plain(program, [selection, format].concat(), TIMEOUT).run(&turn).await;
     finished.map(|finished| last_lines(&finished.output.text())).unwrap_or_default()
 }
 
 /// The service's own lines, or systemd's if it wrote none.
 fn last_lines(json: &str) -> String {
-    let entries = json.lines().filter_map(|line| serde_json::from_str::<Entry>(line).ok());
+    let entries = json.lines().filter_map(|line| serde_json::from_str::<JournalEntry>(line).ok());
     let (of_systemd, own): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.pid.as_deref() == Some("1"));
     let entries = if own.is_empty() { of_systemd } else { own };
     let lines: Vec<_> =

@@ -21,7 +21,7 @@ pub fn any(root: &Path, group: &str) -> bool {
 }
 
 /// Waits until one of the groups may have become empty. Under cgroup v1 that is not noticed.
-pub async fn none(root: &Path, groups: &[&str]) {
+pub async fn wait_until_empty(root: &Path, groups: &[&str]) {
     if groups.is_empty() {
         return std::future::pending().await;
     }

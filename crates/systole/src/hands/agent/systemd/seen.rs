@@ -1,6 +1,6 @@
 //! A snapshot of one unit's state, from systemd and the kernel.
 
-use super::bus::{Bus, PROPERTIES, UNIT, proxy};
+use super::bus::{PROPERTIES, SystemdBus, UNIT, proxy};
 use super::processes;
 use std::collections::{BTreeSet, HashMap};
 use zbus::{OwnedObjectPath, OwnedVariant};
@@ -17,25 +17,25 @@ const TRIGGERED_BY: &[&str] = &["TriggeredBy"];
 
 /// The activity of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Doing {
+pub enum UnitActivity {
     /// The unit has a process, or is an active socket, timer or similar.
     Runs,
     /// The unit exited cleanly and will be activated on demand.
-    Waits,
+    OnDemand,
     /// The unit is active without a process. Other units may do its work.
-    Stays,
+    ActiveWithoutProcess,
     /// The unit is starting or stopping.
-    Moves,
-    Rests,
+    InTransition,
+    Inactive,
 }
 
 /// The state of one unit at one moment.
 #[derive(Debug)]
-pub struct Seen {
+pub struct UnitSnapshot {
     /// The canonical name, even if the unit was queried by an alias.
     pub name: String,
     pub path: String,
-    pub doing: Doing,
+    pub doing: UnitActivity,
     /// `ActiveState`, such as `active` or `deactivating`.
     pub state: String,
     /// `SubState`, such as `auto-restart`.
@@ -43,7 +43,7 @@ pub struct Seen {
     /// The result of the last run, such as `success` or `signal`.
     pub result: String,
     /// Whether the unit has a job, which means that its transition was requested.
-    pub asked: bool,
+    pub has_job: bool,
     /// Whether the unit is a oneshot service without `RemainAfterExit=`.
     pub once: bool,
     /// Whether the unit stays active without a process: a target, or a service with `RemainAfterExit=`.
@@ -63,9 +63,9 @@ pub struct Seen {
     lists: HashMap<&'static str, Vec<String>>,
 }
 
-impl Seen {
+impl UnitSnapshot {
     /// Loads a unit and reads its state.
-    pub async fn of(bus: &Bus, name: &str) -> zbus::Result<Seen> {
+    pub async fn of(bus: &SystemdBus, name: &str) -> zbus::Result<UnitSnapshot> {
         let manager = bus.manager().await?;
         let path: OwnedObjectPath = manager.call("LoadUnit", &name).await?;
         let properties = proxy(manager.connection(), path.as_str(), PROPERTIES).await?;
@@ -79,10 +79,10 @@ impl Seen {
         // A zero timestamp means that the conditions were never evaluated.
         let unmet = take(&mut all, "ConditionTimestamp").is_some_and(|at: u64| at > 0)
             && take(&mut all, "ConditionResult") == Some(false);
-        let mut seen = Seen {
-            doing: Doing::Rests,
+        let mut seen = UnitSnapshot {
+            doing: UnitActivity::Inactive,
             result: String::new(),
-            asked: job.is_some_and(|(number, _)| number > 0),
+            has_job: job.is_some_and(|(number, _)| number > 0),
             once: false,
             stays: name.ends_with(".target"),
             restarts: 0,
@@ -97,12 +97,12 @@ impl Seen {
             sub,
             lists,
         };
-        seen.look_closer(bus).await?;
+        seen.read_type_properties(bus).await?;
         Ok(seen)
     }
 
     /// Reads the type-specific properties that matter in the current state.
-    async fn look_closer(&mut self, bus: &Bus) -> zbus::Result<()> {
+    async fn read_type_properties(&mut self, bus: &SystemdBus) -> zbus::Result<()> {
         let manager = bus.manager().await?;
         let own = proxy(manager.connection(), &self.path, interface(&self.name)).await?;
         let text = async |key| own.get_property::<String>(key).await.unwrap_or_default();
@@ -111,14 +111,14 @@ impl Seen {
         let restarts = async { own.get_property("NRestarts").await.unwrap_or_default() };
         (self.result, self.restarts) = tokio::join!(result, restarts);
         self.doing = match self.state.as_str() {
-            _ if active && self.stays => Doing::Stays,
-            _ if active && self.sub != "exited" => Doing::Runs,
+            _ if active && self.stays => UnitActivity::ActiveWithoutProcess,
+            _ if active && self.sub != "exited" => UnitActivity::Runs,
             _ if active => {
                 self.stays = true;
                 // The control group may hold a daemon that a script started, which systemd does not report.
                 let group = text("ControlGroup").await;
                 self.group = (!group.is_empty() && processes::any(bus.root(), &group)).then_some(group);
-                if self.group.is_some() { Doing::Runs } else { Doing::Stays }
+                if self.group.is_some() { UnitActivity::Runs } else { UnitActivity::ActiveWithoutProcess }
             }
             "inactive" | "failed" => {
                 let remains = async { own.get_property::<bool>("RemainAfterExit").await.unwrap_or_default() };
@@ -126,22 +126,22 @@ impl Seen {
                 (self.stays, self.once) = (self.stays || remains, !remains && kind == "oneshot");
                 let well = self.state == "inactive" && self.result == "success";
                 self.trigger = if well { self.find_trigger(bus).await? } else { None };
-                if self.trigger.is_some() { Doing::Waits } else { Doing::Rests }
+                if self.trigger.is_some() { UnitActivity::OnDemand } else { UnitActivity::Inactive }
             }
-            _ => Doing::Moves,
+            _ => UnitActivity::InTransition,
         };
-        if self.is_on_its_way() {
+        if self.is_in_transition() {
             let limit = if self.state == "deactivating" { "TimeoutStopUSec" } else { "TimeoutStartUSec" };
             self.endless = own.get_property(limit).await.is_ok_and(|limit: u64| limit == u64::MAX);
         }
         Ok(())
     }
 
-    async fn find_trigger(&self, bus: &Bus) -> zbus::Result<Option<String>> {
+    async fn find_trigger(&self, bus: &SystemdBus) -> zbus::Result<Option<String>> {
         for name in self.triggered_by() {
-            let trigger = Box::pin(Seen::of(bus, name)).await?;
+            let trigger = Box::pin(UnitSnapshot::of(bus, name)).await?;
             // An elapsed timer does not fire again.
-            if trigger.doing == Doing::Runs && trigger.sub != "elapsed" {
+            if trigger.doing == UnitActivity::Runs && trigger.sub != "elapsed" {
                 return Ok(Some(trigger.path));
             }
         }
@@ -149,12 +149,12 @@ impl Seen {
     }
 
     /// Whether the unit is starting, stopping or reloading.
-    pub fn is_on_its_way(&self) -> bool {
-        self.doing == Doing::Moves || matches!(self.state.as_str(), "reloading" | "refreshing")
+    pub fn is_in_transition(&self) -> bool {
+        self.doing == UnitActivity::InTransition || matches!(self.state.as_str(), "reloading" | "refreshing")
     }
 
     /// Describes how the unit exited, calling it `name`.
-    pub fn end(&self, name: &str) -> String {
+    pub fn describe_exit(&self, name: &str) -> String {
         let socket = self.triggered_by().find(|name| name.ends_with(".socket"));
         match (self.state.as_str(), self.result.as_str(), socket) {
             ("inactive", "success" | "", Some(socket)) => {
@@ -171,7 +171,7 @@ impl Seen {
     }
 
     /// Whether the unit is waiting for an automatic restart.
-    pub fn pauses(&self) -> bool {
+    pub fn awaits_restart(&self) -> bool {
         self.sub.starts_with("auto-restart")
     }
 

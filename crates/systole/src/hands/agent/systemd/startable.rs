@@ -1,8 +1,8 @@
 //! The preflight check of a unit: it exists and is not masked, and its programs pass their configuration tests.
 
 use super::bus::{UNIT, proxy, within};
-use super::{Bus, Unit};
-use crate::hands::agent::startable::{PreflightError, ask, question, there};
+use super::{SystemdBus, SystemdUnit};
+use crate::hands::agent::startable::{PreflightError, check_executable, config_test, run_config_test};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
@@ -11,22 +11,22 @@ use zbus::OwnedObjectPath;
 const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
 /// An `ExecStart` entry as on D-Bus: program, arguments, whether failure is ignored, and data on its last run.
-type Line = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
 /// The parts of a loaded unit file that the check needs.
-struct Written {
+struct UnitDefinition {
     load: String,
     fault: String,
     /// The `ExecStart` programs with their arguments.
     lines: Vec<(String, Vec<String>)>,
 }
 
-impl Unit {
+impl SystemdUnit {
     /// Checks whether the unit could start.
     ///
     /// # Errors
     /// Returns the reason why a start would fail.
-    pub async fn startable(&self, limit: Duration) -> Result<(), PreflightError> {
+    pub async fn preflight(&self, limit: Duration) -> Result<(), PreflightError> {
         // An unreachable systemd proves nothing about the unit. A start would report it.
         let Ok(written) = within(limit, read(&self.bus, &self.name)).await else { return Ok(()) };
         let unit = self.name.clone();
@@ -38,16 +38,16 @@ impl Unit {
         }
         for (program, words) in &written.lines {
             let program = self.bus.root().join(program.trim_start_matches('/'));
-            there(&program)?;
-            if let Some(question) = question(&program, words, limit) {
-                ask(question).await?;
+            check_executable(&program)?;
+            if let Some(question) = config_test(&program, words, limit) {
+                run_config_test(question).await?;
             }
         }
         Ok(())
     }
 }
 
-async fn read(bus: &Bus, name: &str) -> zbus::Result<Written> {
+async fn read(bus: &SystemdBus, name: &str) -> zbus::Result<UnitDefinition> {
     let manager = bus.manager().await?;
     let path: OwnedObjectPath = manager.call("LoadUnit", &name).await?;
     let unit = proxy(manager.connection(), path.as_str(), UNIT).await?;
@@ -56,13 +56,14 @@ async fn read(bus: &Bus, name: &str) -> zbus::Result<Written> {
     let mut lines = Vec::new();
     if name.ends_with(".service") {
         let own = proxy(manager.connection(), path.as_str(), SERVICE).await?;
-        let written: Vec<Line> = own.get_property("ExecStart").await.unwrap_or_default();
+        let written: Vec<ExecCommand> = own.get_property("ExecStart").await.unwrap_or_default();
         let known = environment(bus.root(), &own).await;
-        let line =
-            |(program, words, ..): Line| (program, words.iter().skip(1).flat_map(|word| meant(word, &known)).collect());
+        let line = |(program, words, ..): ExecCommand| {
+            (program, words.iter().skip(1).flat_map(|word| expand(word, &known)).collect())
+        };
         lines = written.into_iter().filter(|line| !line.2).map(line).collect();
     }
-    Ok(Written { load, fault, lines })
+    Ok(UnitDefinition { load, fault, lines })
 }
 
 /// Reads the variables from `Environment=` and `EnvironmentFile=`.
@@ -82,7 +83,7 @@ async fn environment(root: &Path, unit: &zbus::Proxy<'_>) -> BTreeMap<String, St
 }
 
 /// Expands variables in an argument as systemd does: a bare `$NAME` is split at whitespace.
-fn meant(word: &str, known: &BTreeMap<String, String>) -> Vec<String> {
+fn expand(word: &str, known: &BTreeMap<String, String>) -> Vec<String> {
     if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
         return known.get(name).map(|value| value.split_whitespace().map(str::to_owned).collect()).unwrap_or_default();
     }
@@ -104,6 +105,6 @@ fn variables_are_words_or_parts_of_one() {
         ("--file=${CONFIG}", vec!["--file=/etc/x.cfg"]),
         ("-Ws", vec!["-Ws"]),
     ] {
-        assert_eq!(meant(word, &known), wanted, "{word}");
+        assert_eq!(expand(word, &known), wanted, "{word}");
     }
 }

@@ -4,22 +4,22 @@
 //! that unit until Systole has stopped, while Systole waits for that unit: a deadlock. The job mode
 //! "ignore-dependencies" avoids it, but then dependent units must be stopped explicitly.
 
-use super::bus::{Bus, UNIT, proxy};
+use super::bus::{SystemdBus, UNIT, proxy};
 use super::job;
-use super::seen::{Doing, Seen};
-use super::whole::Whole;
+use super::seen::{UnitActivity, UnitSnapshot};
+use super::whole::UnitTree;
 use rustix::process::Signal;
 use std::collections::{BTreeSet, VecDeque};
 use zbus::{OwnedObjectPath, Proxy};
 
 /// Stops a unit and its dependents, and waits for all of them, because a worker may take longer than its parent unit.
 /// Returns `done`, or the result of the first job that failed.
-pub async fn stop(bus: &Bus, name: &str) -> zbus::Result<String> {
+pub async fn stop(bus: &SystemdBus, name: &str) -> zbus::Result<String> {
     let manager = bus.manager().await?;
     // This process may not belong to any unit.
     let own: Option<OwnedObjectPath> = manager.call("GetUnitByPID", &std::process::id()).await.ok();
     let down = goes_down(&manager, own.as_ref()).await?;
-    let whole = Whole::of(bus, name).await?;
+    let whole = UnitTree::of(bus, name).await?;
     let sockets = sockets(bus, &whole.unit).await?;
     let mut others = with_dependents(bus, whole, own.as_ref()).await?;
     let mode = if down {
@@ -40,11 +40,11 @@ pub async fn stop(bus: &Bus, name: &str) -> zbus::Result<String> {
 }
 
 /// Returns the sockets that only this unit pulled in. Left listening, they would activate it again.
-async fn sockets(bus: &Bus, unit: &Seen) -> zbus::Result<Vec<String>> {
+async fn sockets(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<Vec<String>> {
     let (known, mut found) = (BTreeSet::from([unit.name.clone()]), Vec::new());
     for name in unit.triggered_by().filter(|name| unit.starts().any(|started| started == *name)) {
-        let socket = Seen::of(bus, name).await?;
-        if socket.doing == Doing::Runs && socket.is_only_for(&known) {
+        let socket = UnitSnapshot::of(bus, name).await?;
+        if socket.doing == UnitActivity::Runs && socket.is_only_for(&known) {
             found.push(socket.name);
         }
     }
@@ -52,7 +52,7 @@ async fn sockets(bus: &Bus, unit: &Seen) -> zbus::Result<Vec<String>> {
 }
 
 /// Sends SIGKILL to all processes of these units.
-pub async fn kill(bus: &Bus, units: &BTreeSet<String>) -> zbus::Result<()> {
+pub async fn kill(bus: &SystemdBus, units: &BTreeSet<String>) -> zbus::Result<()> {
     let manager = bus.manager().await?;
     for unit in units {
         match manager.call::<_, _, ()>("KillUnit", &(unit, "all", Signal::KILL.as_raw())).await {
@@ -85,15 +85,19 @@ async fn goes_down(manager: &Proxy<'_>, own: Option<&OwnedObjectPath>) -> zbus::
 }
 
 /// Lists the active workers and dependents, followed by the unit itself. Never includes Systole's own unit.
-async fn with_dependents(bus: &Bus, whole: Whole, own: Option<&OwnedObjectPath>) -> zbus::Result<Vec<String>> {
-    let Whole { unit, parts } = whole;
+async fn with_dependents(
+    bus: &SystemdBus,
+    whole: UnitTree,
+    own: Option<&OwnedObjectPath>,
+) -> zbus::Result<Vec<String>> {
+    let UnitTree { unit, parts } = whole;
     // Visit each unit once, because dependencies can be cyclic.
     let mut seen: BTreeSet<String> = own.map(|path| path.to_string()).into_iter().chain([unit.path.clone()]).collect();
     let mut open = followers(bus, &unit).await?;
     open.extend(parts.into_iter().filter(|part| part.own).map(|part| part.unit.name));
     let mut found = vec![unit.name];
     while let Some(name) = open.pop_front() {
-        let unit = Seen::of(bus, &name).await?;
+        let unit = UnitSnapshot::of(bus, &name).await?;
         if !seen.insert(unit.path.clone()) {
             continue;
         }
@@ -108,14 +112,14 @@ async fn with_dependents(bus: &Bus, whole: Whole, own: Option<&OwnedObjectPath>)
 
 /// Returns the units that must stop with this one. That includes services activated only by this socket, which would
 /// otherwise keep serving.
-async fn followers(bus: &Bus, unit: &Seen) -> zbus::Result<VecDeque<String>> {
+async fn followers(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<VecDeque<String>> {
     let mut found: VecDeque<String> = unit.stops().cloned().collect();
     if !unit.name.ends_with(".socket") {
         return Ok(found);
     }
     let known = BTreeSet::from([unit.name.clone()]);
     for name in unit.triggers() {
-        if Seen::of(bus, name).await?.is_only_for(&known) {
+        if UnitSnapshot::of(bus, name).await?.is_only_for(&known) {
             found.push_back(name.clone());
         }
     }

@@ -66,14 +66,14 @@ fn boot(units: &[(&str, &str)]) -> Throwaway {
     Throwaway::boot(&units, &[(DRIVER, &std::env::current_exe().unwrap())])
 }
 
-fn bus(systemd: &Throwaway) -> Bus {
-    Bus::below(systemd.path("/"))
+fn bus(systemd: &Throwaway) -> SystemdBus {
+    SystemdBus::below(systemd.path("/"))
 }
 
 /// Watches a unit in a task that returns how it ended. Returns once the watch has seen the unit.
-async fn watch(unit: &Arc<Unit>) -> tokio::task::JoinHandle<String> {
+async fn watch(unit: &Arc<SystemdUnit>) -> tokio::task::JoinHandle<String> {
     let (unit, (seen, mut first)) = (Arc::clone(unit), tokio::sync::mpsc::unbounded_channel());
-    let watch = tokio::spawn(async move { unit.ended(LONG, &move |_| _ = seen.send(())).await });
+    let watch = tokio::spawn(async move { unit.wait_for_exit(LONG, &move |_| _ = seen.send(())).await });
     tokio::time::timeout(LONG, first.recv()).await.expect("the watch did not begin").expect("the unit had ended");
     watch
 }
@@ -82,9 +82,9 @@ async fn end_of(watch: tokio::task::JoinHandle<String>) -> String {
     tokio::time::timeout(LONG, watch).await.expect("its end was not seen").unwrap()
 }
 
-async fn until_state(unit: &Unit, wanted: impl Fn(&State) -> bool) {
+async fn until_state(unit: &SystemdUnit, wanted: impl Fn(&AgentStatus) -> bool) {
     let seen = async {
-        while !wanted(&unit.status(&Limits::default()).await) {
+        while !wanted(&unit.status(&ActionTimeouts::default()).await) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
@@ -92,30 +92,30 @@ async fn until_state(unit: &Unit, wanted: impl Fn(&State) -> bool) {
 }
 
 /// Kills the main process of a unit, and waits until systemd runs another one.
-async fn kill_and_await_restart(systemd: &Throwaway, unit: &Unit) {
+async fn kill_and_await_restart(systemd: &Throwaway, unit: &SystemdUnit) {
     let killed = main_pid(systemd, &unit.name);
     assert!(systemd.run(&["systemctl", "kill", "-sKILL", "--kill-who=main", &unit.name]).status.success());
     until("systemd starts it again", || ![killed.as_str(), "0"].contains(&main_pid(systemd, &unit.name).as_str()))
         .await;
-    until_state(unit, |state| *state == State::Running).await;
+    until_state(unit, |state| *state == AgentStatus::Running).await;
 }
 
 #[tokio::test]
 async fn units_start_stop_and_fail_as_systemd_says() {
     let systemd = boot(&UNITS);
     let bus = bus(&systemd);
-    let unit = |name: &str| Unit::new(name, bus.clone());
-    let limits = Limits::default();
-    let start = async |name: &str| unit(name).act(Action::Start, &limits).await.map(|_| ()).map_err(|f| f.why);
-    let stop = async |name: &str| unit(name).act(Action::Stop, &limits).await.map(|_| ()).map_err(|f| f.why);
+    let unit = |name: &str| SystemdUnit::new(name, bus.clone());
+    let limits = ActionTimeouts::default();
+    let start = async |name: &str| unit(name).act(AgentAction::Start, &limits).await.map(|_| ()).map_err(|f| f.why);
+    let stop = async |name: &str| unit(name).act(AgentAction::Stop, &limits).await.map(|_| ()).map_err(|f| f.why);
     let status = async |name: &str| unit(name).status(&limits).await;
 
-    assert_eq!(status("plain").await, State::Stopped);
+    assert_eq!(status("plain").await, AgentStatus::Stopped);
     assert_eq!(start("plain").await, Ok(()));
-    assert_eq!(status("plain.service").await, State::Running);
+    assert_eq!(status("plain.service").await, AgentStatus::Running);
     assert_eq!(start("plain").await, Ok(()), "idempotent");
     assert_eq!(stop("plain").await, Ok(()));
-    assert_eq!(status("plain").await, State::Stopped);
+    assert_eq!(status("plain").await, AgentStatus::Stopped);
     assert_eq!(stop("plain").await, Ok(()), "idempotent");
 
     assert_eq!(start("slow").await, Ok(()));
@@ -124,40 +124,40 @@ async fn units_start_stop_and_fail_as_systemd_says() {
 
     let why = start("bad").await.unwrap_err();
     assert_eq!(why, "start of bad.service ended with \"failed\" (see: systemctl status bad.service)");
-    assert_eq!(status("bad").await, State::Stopped);
+    assert_eq!(status("bad").await, AgentStatus::Stopped);
     assert!(start("nosuch").await.unwrap_err().contains("nosuch.service not found"));
-    assert_eq!((status("nosuch").await, stop("nosuch").await), (State::Stopped, Ok(())));
+    assert_eq!((status("nosuch").await, stop("nosuch").await), (AgentStatus::Stopped, Ok(())));
 
-    let (hung, one_minute) = (unit("hung"), Limits { start: LONG, ..limits });
-    let (ended, ()) = tokio::join!(hung.act(Action::Start, &one_minute), async {
-        until_state(&hung, |state| matches!(state, State::Halfway(_))).await;
+    let (hung, one_minute) = (unit("hung"), ActionTimeouts { start: LONG, ..limits });
+    let (ended, ()) = tokio::join!(hung.act(AgentAction::Start, &one_minute), async {
+        until_state(&hung, |state| matches!(state, AgentStatus::Partial(_))).await;
         skip_time(LONG).await;
     });
     assert_eq!(ended.unwrap_err().why, "start of hung.service failed: timed out after 60s waiting for systemd");
-    assert!(matches!(status("hung").await, State::Halfway(_)), "it is still on its way");
+    assert!(matches!(status("hung").await, AgentStatus::Partial(_)), "it is still on its way");
     assert_eq!(stop("hung").await, Ok(()));
-    assert_eq!(status("hung").await, State::Stopped);
+    assert_eq!(status("hung").await, AgentStatus::Stopped);
 
     assert_eq!(start("crash").await, Ok(()));
-    assert_eq!(status("crash").await, State::Running);
+    assert_eq!(status("crash").await, AgentStatus::Running);
     std::fs::write(systemd.path("/run/crash"), "").unwrap();
-    until_state(&unit("crash"), |state| *state == State::Stopped).await;
+    until_state(&unit("crash"), |state| *state == AgentStatus::Stopped).await;
 }
 
 #[tokio::test]
 async fn a_machine_without_systemd_says_so() {
-    let unit = Unit::new("plain", Bus::below("/nonexistent".into()));
-    let failure = unit.act(Action::Start, &Limits::default()).await.unwrap_err();
+    let unit = SystemdUnit::new("plain", SystemdBus::below("/nonexistent".into()));
+    let failure = unit.act(AgentAction::Start, &ActionTimeouts::default()).await.unwrap_err();
     assert!(failure.why.starts_with("start of plain.service failed: D-Bus request to systemd failed: "), "{failure}");
-    assert!(matches!(unit.status(&Limits::default()).await, State::Unknown(_)));
+    assert!(matches!(unit.status(&ActionTimeouts::default()).await, AgentStatus::Unknown(_)));
 }
 
 #[tokio::test]
 async fn what_runs_here_is_stopped_while_our_own_unit_is_being_stopped() {
-    let limits = Limits { stop: LONG, ..Limits::default() };
+    let limits = ActionTimeouts { stop: LONG, ..ActionTimeouts::default() };
     if let Some(name) = std::env::var_os("SYSTOLE_TEST_STOPS") {
-        let unit = Unit::new(name.to_str().unwrap(), Bus::below("/".into()));
-        let ended = match unit.act(Action::Stop, &limits).await {
+        let unit = SystemdUnit::new(name.to_str().unwrap(), SystemdBus::below("/".into()));
+        let ended = match unit.act(AgentAction::Stop, &limits).await {
             Ok(_) => "stopped".to_owned(),
             Err(failure) => failure.why,
         };
@@ -168,22 +168,22 @@ async fn what_runs_here_is_stopped_while_our_own_unit_is_being_stopped() {
     let units = HANDING_OVER.map(|(name, text)| (name, text.replace("@", test)));
     let systemd = boot(&units.each_ref().map(|(name, text)| (*name, text.as_str())));
     let bus = bus(&systemd);
-    let unit = |name: &str| Unit::new(name, bus.clone());
+    let unit = |name: &str| SystemdUnit::new(name, bus.clone());
     let ours = ["all.target", "managed", "server", "client", "ours"];
     // Three cases: `systemctl stop` of our unit, one transaction with `managed` as at shutdown, and an ordinary stop.
     for stopped in ["ours", "all.target", "server"] {
         for name in ours {
-            unit(name).act(Action::Start, &limits).await.unwrap();
+            unit(name).act(AgentAction::Start, &limits).await.unwrap();
         }
-        unit(stopped).act(Action::Stop, &Limits::default()).await.unwrap();
+        unit(stopped).act(AgentAction::Stop, &ActionTimeouts::default()).await.unwrap();
         if stopped != "server" {
             assert_eq!(std::fs::read_to_string(systemd.path("/run/ended")).unwrap(), "stopped", "with {stopped}");
             std::fs::remove_file(systemd.path("/run/ended")).unwrap();
-            assert_eq!(unit("ours").status(&limits).await, State::Stopped);
-            assert_eq!(unit("managed").status(&limits).await, State::Stopped);
+            assert_eq!(unit("ours").status(&limits).await, AgentStatus::Stopped);
+            assert_eq!(unit("managed").status(&limits).await, AgentStatus::Stopped);
         }
         for name in ["server", "client"] {
-            assert_eq!(unit(name).status(&limits).await, State::Stopped, "{name} with {stopped}");
+            assert_eq!(unit(name).status(&limits).await, AgentStatus::Stopped, "{name} with {stopped}");
         }
     }
 }
@@ -205,23 +205,23 @@ async fn at_shutdown_a_process_outside_any_unit_waits_for_nobody_either() {
         ),
     ]);
     let bus = bus(&systemd);
-    let unit = |name: &str| Unit::new(name, bus.clone());
-    let limits = Limits { stop: LONG, ..Limits::default() };
+    let unit = |name: &str| SystemdUnit::new(name, bus.clone());
+    let limits = ActionTimeouts { stop: LONG, ..ActionTimeouts::default() };
     for name in ["managed", "ours"] {
-        unit(name).act(Action::Start, &limits).await.unwrap();
+        unit(name).act(AgentAction::Start, &limits).await.unwrap();
     }
     assert!(systemd.run(&["systemctl", "start", "--no-block", "shutdown.target"]).status.success());
-    unit("managed").act(Action::Stop, &limits).await.unwrap();
-    assert_eq!(unit("managed").status(&limits).await, State::Stopped);
-    assert!(matches!(unit("ours").status(&limits).await, State::Halfway(_)), "it is still on its way");
+    unit("managed").act(AgentAction::Stop, &limits).await.unwrap();
+    assert_eq!(unit("managed").status(&limits).await, AgentStatus::Stopped);
+    assert!(matches!(unit("ours").status(&limits).await, AgentStatus::Partial(_)), "it is still on its way");
 }
 
 #[tokio::test]
-async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
+async fn unit_exit_is_a_failure_but_manual_restart_is_not() {
     let systemd = boot(&UNITS);
     let bus = bus(&systemd);
-    let limits = Limits::default();
-    let unit = Arc::new(Unit::new("plain", bus));
+    let limits = ActionTimeouts::default();
+    let unit = Arc::new(SystemdUnit::new("plain", bus));
     for (words, wanted) in [
         (
             ["systemctl", "kill", "-sKILL", "plain"],
@@ -229,10 +229,10 @@ async fn the_end_of_a_unit_is_seen_and_a_restart_by_hand_is_none() {
         ),
         (["systemctl", "stop", "--", "plain"], "plain.service was stopped outside Systole"),
     ] {
-        unit.act(Action::Start, &limits).await.unwrap();
+        unit.act(AgentAction::Start, &limits).await.unwrap();
         let watch = watch(&unit).await;
         assert!(systemd.run(&["systemctl", "restart", "plain"]).status.success());
-        assert_eq!(unit.status(&limits).await, State::Running);
+        assert_eq!(unit.status(&limits).await, AgentStatus::Running);
         assert!(!watch.is_finished(), "a restart by hand is no failure");
         assert!(systemd.run(&words).status.success());
         assert_eq!(end_of(watch).await, wanted);
@@ -249,11 +249,11 @@ async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_a
     let returns = unit_of("Type=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep infinity\n");
     let systemd = boot(&[("hangs.service", &hangs), ("returns.service", &returns)]);
     let bus = bus(&systemd);
-    let limits = Limits::default();
-    let unit = |name: &str| Arc::new(Unit::new(name, bus.clone()));
+    let limits = ActionTimeouts::default();
+    let unit = |name: &str| Arc::new(SystemdUnit::new(name, bus.clone()));
 
     let hanging = unit("hangs");
-    hanging.act(Action::Start, &limits).await.unwrap();
+    hanging.act(AgentAction::Start, &limits).await.unwrap();
     let watched = watch(&hanging).await;
     std::fs::write(systemd.path("/run/hang"), "").unwrap();
     assert_eq!(
@@ -262,7 +262,7 @@ async fn a_unit_that_hangs_is_seen_by_its_watchdog_and_one_that_systemd_starts_a
     );
 
     let returning = unit("returns");
-    returning.act(Action::Start, &limits).await.unwrap();
+    returning.act(AgentAction::Start, &limits).await.unwrap();
     let watched = watch(&returning).await;
     kill_and_await_restart(&systemd, &returning).await;
     // A watch that had taken the kill for the end would give that as its reason.
@@ -276,21 +276,21 @@ fn main_pid(systemd: &Throwaway, unit: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_start_that_a_condition_forbids_is_none() {
+async fn unmet_condition_fails_the_start() {
     let unit = "[Unit]\nDefaultDependencies=no\nConditionPathExists=/etc/shop.conf\n\
                 [Service]\nType=exec\nExecStart=/bin/sleep infinity\n";
     let once = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nExecStart=/bin/true\n";
     let systemd = boot(&[("shop.service", unit), ("once.service", once)]);
-    let shop = Unit::new("shop", bus(&systemd));
-    let why = shop.act(Action::Start, &Limits::default()).await.unwrap_err().why;
+    let shop = SystemdUnit::new("shop", bus(&systemd));
+    let why = shop.act(AgentAction::Start, &ActionTimeouts::default()).await.unwrap_err().why;
     let wanted = "start of shop.service was skipped: ConditionPathExists=/etc/shop.conf is not met \
                   (see: systemctl status shop.service)";
     assert_eq!(why, wanted);
     // A completed oneshot unit is inactive too, but has not failed.
-    Unit::new("once", shop.bus.clone()).act(Action::Start, &Limits::default()).await.unwrap();
+    SystemdUnit::new("once", shop.bus.clone()).act(AgentAction::Start, &ActionTimeouts::default()).await.unwrap();
     std::fs::write(systemd.path("/etc/shop.conf"), "").unwrap();
-    shop.act(Action::Start, &Limits::default()).await.unwrap();
-    assert_eq!(shop.status(&Limits::default()).await, State::Running);
+    shop.act(AgentAction::Start, &ActionTimeouts::default()).await.unwrap();
+    assert_eq!(shop.status(&ActionTimeouts::default()).await, AgentStatus::Running);
 }
 
 #[tokio::test]
@@ -299,10 +299,10 @@ async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
     let unit = "[Unit]\nDefaultDependencies=no\nStartLimitIntervalSec=0\n\
                 [Service]\nType=exec\nRestart=always\nRestartSec=100ms\nExecStart=/bin/sleep infinity\n";
     let systemd = boot(&[("loops.service", unit)]);
-    let mut loops = Unit::new("loops", bus(&systemd));
-    loops.allow(Retries { count: 2, within: Duration::from_secs(600) });
+    let mut loops = SystemdUnit::new("loops", bus(&systemd));
+    loops.allow(RetryLimit { count: 2, within: Duration::from_secs(600) });
     let loops = Arc::new(loops);
-    loops.act(Action::Start, &Limits::default()).await.unwrap();
+    loops.act(AgentAction::Start, &ActionTimeouts::default()).await.unwrap();
     // Once the limit is exceeded, the next restart is a failure too.
     for kills in [3, 1] {
         let watched = watch(&loops).await;
@@ -316,16 +316,16 @@ async fn a_unit_that_systemd_starts_again_and_again_has_failed() {
 }
 
 #[tokio::test]
-async fn the_end_of_a_start_is_found_when_nobody_says_it() {
+async fn job_result_is_polled_when_its_signal_is_lost() {
     const REMOVED: &str = "type='signal',sender='org.freedesktop.systemd1',path='/org/freedesktop/systemd1',\
                            interface='org.freedesktop.systemd1.Manager',member='JobRemoved'";
     const BUS: &str = "org.freedesktop.DBus";
     let unit = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
                 ExecStart=/bin/sh -c 'touch /run/begun; while [ ! -e /run/go ]; do sleep 0.1; done'\n";
     let systemd = boot(&[("long.service", unit)]);
-    let long = Unit::new("long", bus(&systemd));
-    let limits = Limits::default();
-    let (started, ()) = tokio::join!(long.act(Action::Start, &limits), async {
+    let long = SystemdUnit::new("long", bus(&systemd));
+    let limits = ActionTimeouts::default();
+    let (started, ()) = tokio::join!(long.act(AgentAction::Start, &limits), async {
         until("the start has begun", || systemd.path("/run/begun").exists()).await;
         let manager = long.bus.manager().await.unwrap();
         let path = "/org/freedesktop/DBus";
@@ -333,7 +333,7 @@ async fn the_end_of_a_start_is_found_when_nobody_says_it() {
         std::fs::write(systemd.path("/run/go"), "").unwrap();
     });
     started.unwrap();
-    assert_eq!(long.status(&limits).await, State::Running);
+    assert_eq!(long.status(&limits).await, AgentStatus::Running);
 }
 
 #[tokio::test]
@@ -343,25 +343,28 @@ async fn a_start_that_somebody_kills_is_told_from_one_that_fails() {
     let (killed, fails) = (unit("kill -KILL $$$$"), unit("exit 1"));
     let systemd = boot(&[("killed.service", &killed), ("fails.service", &fails)]);
     for (name, wanted) in [("killed", true), ("fails", false)] {
-        let failure = Unit::new(name, bus(&systemd)).act(Action::Start, &Limits::default()).await.unwrap_err();
+        let failure = SystemdUnit::new(name, bus(&systemd))
+            .act(AgentAction::Start, &ActionTimeouts::default())
+            .await
+            .unwrap_err();
         assert_eq!(failure.killed, wanted, "{failure}");
     }
 }
 
 #[tokio::test]
-async fn a_start_is_waited_for_while_systemd_executes_itself_anew() {
+async fn start_survives_daemon_reexec() {
     let unit = "[Unit]\nDefaultDependencies=no\n[Service]\nType=oneshot\nRemainAfterExit=yes\n\
                 ExecStart=/bin/sh -c 'touch /run/begun; while [ ! -e /run/go ]; do sleep 0.1; done'\n";
     let systemd = boot(&[("long.service", unit)]);
-    let long = Unit::new("long", bus(&systemd));
-    let limits = Limits::default();
-    let (started, ()) = tokio::join!(long.act(Action::Start, &limits), async {
+    let long = SystemdUnit::new("long", bus(&systemd));
+    let limits = ActionTimeouts::default();
+    let (started, ()) = tokio::join!(long.act(AgentAction::Start, &limits), async {
         until("the start has begun", || systemd.path("/run/begun").exists()).await;
         assert!(systemd.run(&["systemctl", "daemon-reexec"]).status.success());
         std::fs::write(systemd.path("/run/go"), "").unwrap();
     });
     started.unwrap();
-    assert_eq!(long.status(&limits).await, State::Running);
+    assert_eq!(long.status(&limits).await, AgentStatus::Running);
 }
 
 #[tokio::test]
@@ -370,11 +373,14 @@ async fn a_unit_that_rests_is_read_once_for_its_status() {
     let bus = bus(&systemd);
     let mut forgotten = [bus.manager().await.unwrap().receive_signal("UnitRemoved").await.unwrap()];
     let status = async {
-        assert_eq!(Unit::new("plain", bus.clone()).status(&Limits::default()).await, State::Stopped);
+        assert_eq!(
+            SystemdUnit::new("plain", bus.clone()).status(&ActionTimeouts::default()).await,
+            AgentStatus::Stopped
+        );
         // Its answer comes after all signals about the other unit.
-        Whole::of(&bus, "crash.service").await
+        UnitTree::of(&bus, "crash.service").await
     };
-    let (_, seen) = super::bus::beside(&mut forgotten, status).await;
+    let (_, seen) = super::bus::while_draining(&mut forgotten, status).await;
     let names = seen.iter().map(|signal| signal.body().deserialize::<(String, zbus::OwnedObjectPath)>().unwrap().0);
     assert_eq!(names.filter(|name| name == "plain.service").count(), 1);
 }

@@ -1,30 +1,30 @@
 //! Monitors a running unit through D-Bus signals and cgroup events. See course.rs for what counts as a failure.
 
-use super::Unit;
-use super::bus::{PROPERTIES, beside, next, proxy};
-use super::course::Course;
+use super::SystemdUnit;
+use super::bus::{PROPERTIES, next, proxy, while_draining};
+use super::course::UnitHistory;
 use super::processes;
-use super::whole::Whole;
-use crate::hands::services::What;
+use super::whole::UnitTree;
+use crate::hands::services::ServiceActivity;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use systole_sys::wait::wall_ms;
 use tokio::time::{Instant, sleep_until};
 
 /// The polling interval, in case a signal is lost.
-const LOOK_AGAIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before reconnecting, because systemd or D-Bus may be restarted.
 const REOPEN: Duration = Duration::from_secs(1);
 /// systemd reports the start of a simple service as done before it has read its configuration. An end this early is a failed start.
 const EARLY_END_MS: u64 = 5000;
 
 /// A callback that receives the unit's state.
-pub type Tell<'a> = &'a (dyn Fn(Option<What>) + Sync);
+pub type StateCallback<'a> = &'a (dyn Fn(Option<ServiceActivity>) + Sync);
 
-impl Unit {
+impl SystemdUnit {
     /// Waits until the unit fails and is not being restarted, and returns the reason. A completed oneshot unit never
     /// fails. `patience` limits the time in `deactivating` without a stop job.
-    pub async fn ended(&self, patience: Duration, tell: Tell<'_>) -> String {
+    pub async fn wait_for_exit(&self, patience: Duration, tell: StateCallback<'_>) -> String {
         loop {
             if let Ok(why) = self.watch(patience, tell).await {
                 let is_failed_start = wall_ms().saturating_sub(*self.started_ms.lock()) < EARLY_END_MS;
@@ -34,10 +34,10 @@ impl Unit {
         }
     }
 
-    async fn watch(&self, patience: Duration, tell: Tell<'_>) -> zbus::Result<String> {
-        let (mut known, mut signals, mut course) = (BTreeSet::new(), Vec::new(), Course::new(patience));
+    async fn watch(&self, patience: Duration, tell: StateCallback<'_>) -> zbus::Result<String> {
+        let (mut known, mut signals, mut course) = (BTreeSet::new(), Vec::new(), UnitHistory::new(patience));
         loop {
-            let (whole, seen) = beside(&mut signals, Whole::of(&self.bus, &self.name)).await;
+            let (whole, seen) = while_draining(&mut signals, UnitTree::of(&self.bus, &self.name)).await;
             let whole = whole?;
             let paths = whole.units().flat_map(|unit| std::iter::once(&unit.path).chain(&unit.trigger));
             let new: Vec<_> = paths.filter(|path| known.insert((*path).clone())).collect();
@@ -47,7 +47,7 @@ impl Unit {
                     let unit = proxy(manager.connection(), path.as_str(), PROPERTIES).await?;
                     unit.receive_signal("PropertiesChanged").await
                 };
-                let (followed, _) = beside(&mut signals, follow).await;
+                let (followed, _) = while_draining(&mut signals, follow).await;
                 signals.push(followed?);
             }
             // Query again to catch changes from before the subscription.
@@ -57,16 +57,16 @@ impl Unit {
             if let Some(why) = self.failure(&whole, &mut course) {
                 return Ok(why);
             }
-            tell(course.told(&whole));
+            tell(course.reported_state(&whole));
             // Any signal causes a full query, whichever property changed.
             if !seen.is_empty() {
                 continue;
             }
-            let again = Instant::now() + LOOK_AGAIN;
+            let again = Instant::now() + POLL_INTERVAL;
             let groups: Vec<&str> = whole.units().filter_map(|unit| unit.group.as_deref()).collect();
             tokio::select! {
                 signal = next(&mut signals) => drop(signal?),
-                () = processes::none(self.bus.root(), &groups) => {}
+                () = processes::wait_until_empty(self.bus.root(), &groups) => {}
                 () = sleep_until(course.due.map_or(again, |due| due.min(again))) => {}
             }
         }

@@ -4,12 +4,12 @@ use super::*;
 #[test]
 fn what_is_under_maintenance_runs_on_when_heart_is_gone_up_to_its_end() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let groups = vec![vec![stage.agent("a", "")], vec![stage.agent("b", "")]];
-        let mut bench = Bench::new(groups, &usual());
+        let mut bench = ExecutorFixture::new(groups, &usual());
         bench.executor.inspect_all().await;
         for group in [0, 1] {
-            assert_eq!(bench.work(group, JobKind::Start).await, Outcome::Done);
+            assert_eq!(bench.work(group, JobKind::Start).await, JobOutcome::Done);
         }
         bench.executor.maintain(&[bench.groups[0]], systole_sys::wait::monotonic_ns(), 600);
         assert!(bench.executor.release_everything().await);
@@ -24,16 +24,16 @@ fn what_is_under_maintenance_runs_on_when_heart_is_gone_up_to_its_end() {
 #[test]
 fn when_heart_is_gone_everything_that_may_run_is_stopped_even_what_was_just_starting() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let slow = format!("[ $action = start ] && {{ touch {}; sleep 1000; }}", stage.path("slow.begun").display());
         let groups = vec![
             vec![stage.agent("a", ""), stage.agent("b", "")],
             vec![stage.agent("slow", &slow)],
             vec![stage.agent("idle", "")],
         ];
-        let mut bench = Bench::new(groups, &usual());
+        let mut bench = ExecutorFixture::new(groups, &usual());
         bench.executor.inspect_all().await;
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         bench.begin(1, JobKind::Start);
         until("slow begun", || stage.path("slow.begun").exists()).await;
         assert!(bench.executor.release_everything().await);

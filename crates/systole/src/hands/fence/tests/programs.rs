@@ -18,7 +18,7 @@ async fn fence_dummy_is_asked_and_switched_and_does_not_give_a_misspelt_password
     let file = room.path().join("the $(state) of=it");
     fs::write(&file, "on").unwrap();
     let device = switch(&format!("#@ fence beta fence_dummy status_file=\"{}\" pasword=hunter2", file.display()));
-    assert_eq!(device.look().await, Ok(Power::On));
+    assert_eq!(device.power_state().await, Ok(PowerState::On));
     assert_eq!((device.off().await, fs::read_to_string(&file).unwrap()), (Ok(()), "off".into()));
     assert_eq!((device.on().await, fs::read_to_string(&file).unwrap()), (Ok(switch::ON_AGAIN), "on".into()));
     fs::write(&file, "neither").unwrap();
@@ -31,7 +31,10 @@ async fn an_agent_that_stumbles_or_says_yes_to_anything_has_switched_nothing_off
     let room = tempfile::tempdir().unwrap();
     let agent = room.path().join("fence_own");
     let device = switch(&format!("#@ fence beta {} password=hunter2", agent.display()));
-    assert_eq!(device.look().await.unwrap_err().to_string(), format!("fence agent {} does not exist", agent.display()));
+    assert_eq!(
+        device.power_state().await.unwrap_err().to_string(),
+        format!("fence agent {} does not exist", agent.display())
+    );
     for (script, expected) in [
         ("exit 0", "reports that the node is on"),
         ("if if", "exit code 2"),
@@ -41,7 +44,7 @@ async fn an_agent_that_stumbles_or_says_yes_to_anything_has_switched_nothing_off
     ] {
         write_script(&agent, &format!("#!/bin/sh\n{script}\n"));
         let why = device.off().await.unwrap_err().to_string();
-        assert!(why.contains(expected) && device.look().await != Ok(Power::Off), "{script}: {why}");
+        assert!(why.contains(expected) && device.power_state().await != Ok(PowerState::Off), "{script}: {why}");
     }
 }
 
@@ -77,13 +80,15 @@ async fn stonith_resets_only_a_node_that_its_plugin_lists() {
     assert!(
         switch("stonith_host * nul beta").off().await.unwrap_err().to_string().contains("unknown stonith type nul")
     );
-    assert!(switch("stonith_host * null").look().await.unwrap_err().to_string().contains("parameters: hostlist"));
+    assert!(
+        switch("stonith_host * null").power_state().await.unwrap_err().to_string().contains("parameters: hostlist")
+    );
 
-    let mut node = Node::new("stonith_host * null alpha\nstonith_host * null beta", LONG);
-    until("the first test", || node.fences.tested().told().len() == 1).await;
+    let mut node = FenceFixture::new("stonith_host * null alpha\nstonith_host * null beta", LONG);
+    until("the first test", || node.fences.tested().statuses().len() == 1).await;
     assert_eq!(node.ask(true).await, Ok(()));
     assert!(node.ask(false).await.unwrap_err().contains("cannot report the power state"));
-    assert!(Node::new("stonith_host * null alpha", LONG).found().await.contains(switch::FOREIGN));
+    assert!(FenceFixture::new("stonith_host * null alpha", LONG).found().await.contains(switch::FOREIGN));
 }
 
 /// Starts a simulated BMC on loopback that logs its power actions.
@@ -120,13 +125,13 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
         until("its port", || fs::read_to_string("/proc/thread-self/net/udp").unwrap().contains(":026F")).await;
         let line = "#@ fence beta fence_ipmilan ip=127.0.0.1 username=ha auth=md5 method=cycle power_wait=0";
         let device = switch(&format!("{line} password=@{}/password", room.path().display()));
-        assert_eq!(device.look().await, Ok(Power::On));
+        assert_eq!(device.power_state().await, Ok(PowerState::On));
         assert_eq!((device.off().await, device.on().await), (Ok(()), Ok(switch::ON_AGAIN)));
         assert_eq!(done(), "power 0\npower 1\n");
 
         let old = |host| switch(&format!("stonith_host * external/ipmi {host} 127.0.0.1 ha hunter2 lan"));
         assert_eq!(old("alpha").off().await, Err(FenceError::UnknownNode), "our own board");
-        assert_eq!((old("beta").look().await, old("beta").off().await), (Ok(Power::Untold), Ok(())));
+        assert_eq!((old("beta").power_state().await, old("beta").off().await), (Ok(PowerState::Unknown), Ok(())));
         assert_eq!(done(), "power 0\npower 1\nreset 1\n");
 
         board.kill().await.unwrap();
@@ -156,7 +161,7 @@ fn a_certificate_of_its_own_is_believed_only_where_the_line_names_it() {
             ("insecure=yes".to_owned(), "Ok(Off)"),
         ] {
             let line = "#@ fence beta http off=https://127.0.0.1:4433/off is=https://127.0.0.1:4433/is expect=OFF";
-            let said = format!("{:?}", switch(&format!("{line} {more}")).look().await);
+            let said = format!("{:?}", switch(&format!("{line} {more}")).power_state().await);
             assert!(said.contains(expected), "{more}: {said}");
         }
     });

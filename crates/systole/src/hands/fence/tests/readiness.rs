@@ -3,24 +3,28 @@
 use super::*;
 use crate::protocol::FindingKind;
 use crate::state::fences::record;
-use systole_core::readiness::{Health, SwitchTest};
+use systole_core::readiness::{FenceTestResult, SafeguardHealth};
 
 #[tokio::test]
 async fn a_device_that_has_failed_its_test_is_not_used_until_it_passes_one() {
     let (plug, line) = plug().await;
-    let mut node = Node::new(&line, 10 * SHORT);
+    let mut node = FenceFixture::new(&line, 10 * SHORT);
     node.is_tested().await;
-    assert!(!Fencing::is_tested(&node.fences.tested().told()), "it has only answered, and never switched");
+    assert!(
+        !FenceDeviceStatus::is_tested(&node.fences.tested().statuses()),
+        "it has only answered, and never switched"
+    );
 
-    record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Failed("the wrong plug".into())).unwrap();
+    record(node.state_dir.path(), switch(&line).fingerprint(), FenceTestResult::Failed("the wrong plug".into()))
+        .unwrap();
     assert!(node.found().await.contains("the device failed its last test (the wrong plug)"));
-    assert_eq!(node.fences.tested().checks()[0].result, Health::Failed);
+    assert_eq!(node.fences.tested().checks()[0].result, SafeguardHealth::Failed);
     assert!(node.ask(true).await.unwrap_err().contains("the wrong plug"));
     assert_eq!(plug.lock().switched(), [""; 0]);
 
-    record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Passed).unwrap();
-    node.next(|report| (report == Report::Mended(FindingKind::Fence.of("beta"))).then_some(())).await;
-    assert!(Fencing::is_tested(&node.fences.tested().told()));
+    record(node.state_dir.path(), switch(&line).fingerprint(), FenceTestResult::Passed).unwrap();
+    node.next(|report| (report == TaskReport::Resolved(FindingKind::Fence.of("beta"))).then_some(())).await;
+    assert!(FenceDeviceStatus::is_tested(&node.fences.tested().statuses()));
     assert_eq!(node.ask(true).await, Ok(()));
 }
 
@@ -34,19 +38,24 @@ fn a_result_outlasts_a_new_password_and_not_a_new_plug() {
 #[tokio::test]
 async fn a_fence_for_a_misspelt_node_is_a_finding() {
     let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
-    let _fences =
-        Fences::start(&with("#@ fence btea fence_apc ip=192.0.2.9"), Path::new("/nonexistent"), &asker, &reporter);
+    let _fences = FenceManager::start(
+        &with("#@ fence btea fence_apc ip=192.0.2.9"),
+        Path::new("/nonexistent"),
+        &asker,
+        &reporter,
+    );
     assert!(
-        matches!(reports.try_recv(), Ok(Report::Found(finding)) if finding.text.contains("line 3 of ha.cf names no node"))
+        matches!(reports.try_recv(), Ok(TaskReport::Found(finding)) if finding.text.contains("line 3 of ha.cf names no node"))
     );
 }
 
 #[tokio::test]
 async fn a_failed_test_counts_before_the_next_status_request() {
     let (_plug, line) = plug().await;
-    let mut node = Node::new(&format!("{line} every=43200"), LONG);
+    let mut node = FenceFixture::new(&format!("{line} every=43200"), LONG);
     node.is_tested().await;
-    record(node.state_dir.path(), switch(&line).fingerprint(), SwitchTest::Failed("the wrong plug".into())).unwrap();
+    record(node.state_dir.path(), switch(&line).fingerprint(), FenceTestResult::Failed("the wrong plug".into()))
+        .unwrap();
     assert!(node.found().await.contains("the device failed its last test"));
     assert!(node.ask(true).await.is_err());
 }

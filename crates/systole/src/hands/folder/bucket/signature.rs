@@ -17,7 +17,7 @@ pub struct Signer {
 }
 
 /// The parts of a request that are signed. `path` and `query` are encoded, and the query is sorted.
-pub struct Target<'a> {
+pub struct SignedTarget<'a> {
     pub method: &'a str,
     pub host: &'a str,
     pub path: &'a str,
@@ -36,7 +36,7 @@ impl Signer {
     }
 
     /// The headers that authenticate this request.
-    pub fn headers(&self, Target { method, host, path, query }: &Target<'_>, body: &str) -> Vec<String> {
+    pub fn headers(&self, SignedTarget { method, host, path, query }: &SignedTarget<'_>, body: &str) -> Vec<String> {
         let Signer { access_key, signing_key, timestamp, scope } = self;
         let content = hex(&Sha256::digest(body));
         let headers = format!("host:{host}\nx-amz-content-sha256:{content}\nx-amz-date:{timestamp}\n");
@@ -88,7 +88,7 @@ fn the_example_of_the_s3_api_reference_has_its_signature() {
     let signer =
         Signer::new("AKIAIOSFODNN7EXAMPLE:wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", "us-east-1", 1_369_353_600);
     let target =
-        Target { method: "GET", host: "examplebucket.s3.amazonaws.com", path: "/", query: "max-keys=2&prefix=J" };
+        SignedTarget { method: "GET", host: "examplebucket.s3.amazonaws.com", path: "/", query: "max-keys=2&prefix=J" };
     let headers = signer.headers(&target, "");
     assert_eq!(headers[2], "x-amz-date: 20130524T000000Z");
     assert!(

@@ -1,6 +1,6 @@
 //! A real directory whose fsync does not return until the disk recovers.
 
-use crate::state::{Directory, Disk};
+use crate::state::{DiskDirectory, StateDisk};
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -15,14 +15,14 @@ struct Gate {
 
 #[derive(Debug, Clone)]
 pub struct Hanging {
-    directory: Directory,
+    directory: DiskDirectory,
     gate: Arc<(Mutex<Gate>, Condvar)>,
 }
 
 impl Hanging {
     pub fn new(path: &Path) -> Hanging {
         let gate = Gate { waiting: 0, shut: true };
-        Hanging { directory: Directory::new(path), gate: Arc::new((Mutex::new(gate), Condvar::new())) }
+        Hanging { directory: DiskDirectory::new(path), gate: Arc::new((Mutex::new(gate), Condvar::new())) }
     }
 
     pub fn hangs(&self) -> bool {
@@ -35,7 +35,7 @@ impl Hanging {
     }
 }
 
-impl Disk for Hanging {
+impl StateDisk for Hanging {
     type File = File;
 
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {

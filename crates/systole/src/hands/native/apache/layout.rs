@@ -1,7 +1,7 @@
 //! Finds Apache's executable, configuration, environment and pid file on this distribution.
 
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::{Call, CallError, Turn};
+use crate::hands::agent::process::{CallError, ProcessLock, ProgramCall};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -32,7 +32,7 @@ pub fn is_installed() -> bool {
 
 /// All that is needed to start, find and stop one Apache.
 #[derive(Debug, Clone)]
-pub struct Layout {
+pub struct ApacheLayout {
     /// The executable with symbolic links resolved, as /proc/PID/exe shows it.
     pub program: PathBuf,
     pub arguments: Vec<OsString>,
@@ -65,12 +65,12 @@ pub enum LayoutError {
     Chown { path: PathBuf, error: std::io::Error },
 }
 
-impl Layout {
+impl ApacheLayout {
     /// Detects the layout. `argument` is the configuration file, if the resource names one.
     ///
     /// # Errors
     /// Fails if Apache is not installed or its settings cannot be read.
-    pub async fn read(argument: Option<&str>) -> Result<Layout, LayoutError> {
+    pub async fn read(argument: Option<&str>) -> Result<ApacheLayout, LayoutError> {
         let exists = |path: &&str| Path::new(path).exists();
         let program = PROGRAMS.iter().find(|path| exists(path)).ok_or(LayoutError::NotInstalled)?;
         let program = std::fs::canonicalize(program)
@@ -90,7 +90,7 @@ impl Layout {
         let told = own_pid_file(&values, &configuration).or_else(|| values.get("APACHE_PID_FILE").map(PathBuf::from));
         let is_whole = told.is_some_and(|path| path.is_absolute());
         let built_in = if is_whole { String::new() } else { settings(&program).await? };
-        let mut layout = Layout {
+        let mut layout = ApacheLayout {
             pid_file: pid_file(&values, &configuration, &built_in),
             program,
             arguments: Vec::new(),
@@ -128,7 +128,7 @@ impl Layout {
     }
 
     /// Returns the start command. First creates the directories that a reboot removes, as the init script does.
-    pub fn call(&self, deadline: Duration) -> Result<Call, LayoutError> {
+    pub fn call(&self, deadline: Duration) -> Result<ProgramCall, LayoutError> {
         for (path, owned) in &self.directories {
             if path.is_dir() {
                 continue;
@@ -141,7 +141,7 @@ impl Layout {
             }
         }
         let (arguments, environment) = (self.arguments.clone(), self.environment.clone());
-        Ok(Call { program: self.program.clone(), arguments, environment, deadline })
+        Ok(ProgramCall { program: self.program.clone(), arguments, environment, deadline })
     }
 
     /// Returns the address of the first `Listen` directive. Rereads the files, which may have been edited.
@@ -156,15 +156,15 @@ fn modified(path: &Path) -> Option<SystemTime> {
 }
 
 async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, String>, LayoutError> {
-    let mut call = Call::plain("/bin/sh".into(), ["-c", READ_ENVVARS, "sh"], ENVVARS_LIMIT);
+    let mut call = ProgramCall::plain("/bin/sh".into(), ["-c", READ_ENVVARS, "sh"], ENVVARS_LIMIT);
     call.arguments.push(file.into());
     call.environment.push(("APACHE_CONFDIR".to_owned(), directory.display().to_string()));
     let finished = call
-        .run(&Turn::default())
+        .run(&ProcessLock::default())
         .await
         .map_err(|error| LayoutError::Query { path: file.to_owned(), error: Box::new(error) })?;
     if !finished.status.success() {
-        return Err(LayoutError::Envvars { path: file.to_owned(), output: finished.output.said() });
+        return Err(LayoutError::Envvars { path: file.to_owned(), output: finished.output.error_suffix() });
     }
     let text = finished.output.text();
     let pairs = text.split('\0').filter_map(|entry| entry.split_once('='));
@@ -174,9 +174,9 @@ async fn read_envvars(file: &Path, directory: &Path) -> Result<BTreeMap<String, 
 
 /// Returns the compile-time settings from `-V`, even if the configuration is invalid.
 async fn settings(program: &Path) -> Result<String, LayoutError> {
-    let call = Call::plain(program.to_owned(), ["-V"], ENVVARS_LIMIT);
+    let call = ProgramCall::plain(program.to_owned(), ["-V"], ENVVARS_LIMIT);
     let finished = call
-        .run(&Turn::default())
+        .run(&ProcessLock::default())
         .await
         .map_err(|error| LayoutError::Query { path: program.to_owned(), error: Box::new(error) })?;
     Ok(finished.output.text())

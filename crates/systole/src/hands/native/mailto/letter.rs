@@ -1,6 +1,6 @@
 //! Formats a mail so that its text cannot inject headers or recipients.
 
-use crate::time::Local;
+use crate::time::LocalTimestamp;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use std::hash::{BuildHasher, RandomState};
 
@@ -11,17 +11,17 @@ const LINE: usize = 900;
 
 /// `user@domain`, or a name alone, which is a mailbox of this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address(String);
+pub struct MailAddress(String);
 
-impl Address {
+impl MailAddress {
     /// Parses exactly one address. Returns `None` for anything else.
-    pub fn parse(word: &str) -> Option<Address> {
+    pub fn parse(word: &str) -> Option<MailAddress> {
         let (user, domain) = word.rsplit_once('@').unwrap_or((word, "localhost"));
         let plain = |c: char| c.is_ascii_alphanumeric() || (!c.is_ascii() && !c.is_control() && !c.is_whitespace());
         let name = |c: char| plain(c) || "!#$%&'*+-/=?^_`{|}~.".contains(c);
         let host = |c: char| plain(c) || "-.[]:_".contains(c);
         let good = !user.is_empty() && !domain.is_empty() && user.chars().all(name) && domain.chars().all(host);
-        good.then(|| Address(format!("{user}@{domain}")))
+        good.then(|| MailAddress(format!("{user}@{domain}")))
     }
 
     /// Returns the address as `user@domain`.
@@ -32,31 +32,38 @@ impl Address {
 
 /// A mail ready to be sent.
 #[derive(Debug)]
-pub struct Letter {
-    pub from: Address,
-    pub to: Vec<Address>,
+pub struct MailMessage {
+    pub from: MailAddress,
+    pub to: Vec<MailAddress>,
     /// Headers and body, each line ended by CR LF.
     pub text: String,
 }
 
-impl Letter {
+impl MailMessage {
     /// Formats a mail. `name` is the sender's display name, and `now` is Unix time in seconds.
-    pub fn new(name: &str, from: Address, to: Vec<Address>, subject: &str, body: &str, now: i64) -> Letter {
-        let name = match words(name) {
+    pub fn new(
+        name: &str,
+        from: MailAddress,
+        to: Vec<MailAddress>,
+        subject: &str,
+        body: &str,
+        now: i64,
+    ) -> MailMessage {
+        let name = match encode_header(name) {
             plain if plain == name => format!("\"{}\"", name.replace('\\', "\\\\").replace('"', "\\\"")),
             encoded => encoded,
         };
-        let recipients: Vec<&str> = to.iter().map(Address::as_str).collect();
+        let recipients: Vec<&str> = to.iter().map(MailAddress::as_str).collect();
         let (unique, host) =
             (RandomState::new().hash_one(subject), from.as_str().rsplit('@').next().unwrap_or_default());
         let mut text = format!(
             "Date: {}\r\nFrom: {name} <{}>\r\nTo: {}\r\nSubject: {}\r\nMIME-Version: 1.0\r\n\
              Message-ID: <{unique:016x}.systole@{host}>\r\nAuto-Submitted: auto-generated\r\n\
              Content-Type: text/plain; charset=utf-8\r\n",
-            Local::at(now.unsigned_abs().saturating_mul(1000)).mail(),
+            LocalTimestamp::at(now.unsigned_abs().saturating_mul(1000)).mail(),
             from.as_str(),
             recipients.join(",\r\n "),
-            words(subject)
+            encode_header(subject)
         );
         if body.is_ascii() && body.lines().all(|line| line.len() < LINE) {
             text.push_str("Content-Transfer-Encoding: 7bit\r\n\r\n");
@@ -67,12 +74,12 @@ impl Letter {
                 text.extend([&STANDARD.encode(line), "\r\n"]);
             }
         }
-        Letter { from, to, text }
+        MailMessage { from, to, text }
     }
 }
 
 /// Returns a header value unchanged if it is plain ASCII, otherwise as RFC 2047 encoded words.
-fn words(text: &str) -> String {
+fn encode_header(text: &str) -> String {
     let plain = |c: char| c == ' ' || c.is_ascii_graphic();
     if text.chars().all(plain) && !text.contains("=?") && text.len() < LINE {
         return text.to_owned();
@@ -94,8 +101,8 @@ mod tests {
     use super::*;
 
     fn letter(subject: &str, body: &str) -> String {
-        let to = vec![Address::parse("root").unwrap(), Address::parse("ops@example.org").unwrap()];
-        Letter::new("Systole on alpha", Address::parse("root@alpha").unwrap(), to, subject, body, 0).text
+        let to = vec![MailAddress::parse("root").unwrap(), MailAddress::parse("ops@example.org").unwrap()];
+        MailMessage::new("Systole on alpha", MailAddress::parse("root@alpha").unwrap(), to, subject, body, 0).text
     }
 
     #[test]
@@ -136,7 +143,7 @@ mod tests {
         let text = letter("news\r\nBcc: all@example.org\r\n\r\nhello", "x\n");
         assert!(!text.contains("\nBcc") && !text.contains("hello"), "{text}");
         for word in ["", "@", "a@", "@b", "a b", "a,b", "a@b\r\nBcc:c", "<a@b>", "a@b>", "a;b@c", "\"a\"@b"] {
-            assert_eq!(Address::parse(word), None, "{word:?}");
+            assert_eq!(MailAddress::parse(word), None, "{word:?}");
         }
     }
 }

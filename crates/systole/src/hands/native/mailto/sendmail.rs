@@ -1,10 +1,10 @@
 //! Submits a mail through the local `sendmail` program.
 
 use super::MailError;
-use super::letter::Letter;
-use crate::hands::agent::capture::Capture;
+use super::letter::MailMessage;
+use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::Finished;
+use crate::hands::agent::process::FinishedProcess;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{ChildStderr, Command};
 
 /// How long to wait for a failed mailer's output. A child of it may keep the pipe open.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const OUTPUT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Submits the mail. An error includes the mailer's output, because the exit code alone does not give the cause.
-pub async fn send(letter: &Letter, program: &Path, recipients: &[String]) -> Result<(), MailError> {
+pub async fn send(letter: &MailMessage, program: &Path, recipients: &[String]) -> Result<(), MailError> {
     let refused = |error: std::io::Error| MailError::RunSendmail { program: program.to_owned(), error };
     let mut command = Command::new(program);
     command.args(["-i", "--"]).args(recipients).env_clear().env("PATH", PATH);
@@ -33,13 +33,14 @@ pub async fn send(letter: &Letter, program: &Path, recipients: &[String]) -> Res
     if status.success() {
         return Ok(());
     }
-    let complaints = tokio::time::timeout(LAST_WORDS, complaints).await.ok().and_then(Result::ok).unwrap_or_default();
-    let finished = Finished { status, output: complaints, left: None };
+    let complaints =
+        tokio::time::timeout(OUTPUT_TIMEOUT, complaints).await.ok().and_then(Result::ok).unwrap_or_default();
+    let finished = FinishedProcess { status, output: complaints, left: None };
     Err(MailError::Sendmail(finished.failure(program.display())))
 }
 
-async fn drain(mut pipe: Option<ChildStderr>) -> Capture {
-    let (mut capture, mut bytes) = (Capture::default(), [0; 1024]);
+async fn drain(mut pipe: Option<ChildStderr>) -> OutputCapture {
+    let (mut capture, mut bytes) = (OutputCapture::default(), [0; 1024]);
     while let Some(pipe) = &mut pipe
         && let Ok(count @ 1..) = pipe.read(&mut bytes).await
     {

@@ -1,6 +1,6 @@
 //! A minimal SMTP client for a local relay, without encryption or authentication.
 
-use super::letter::Letter;
+use super::letter::MailMessage;
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Take};
@@ -11,47 +11,47 @@ use tokio::time::timeout;
 /// The timeout for each SMTP command or reply.
 const STEP: Duration = Duration::from_secs(5);
 /// The limit on the bytes that are read from the server.
-const WORDS: u64 = 65_536;
+const REPLY_BYTES_MAX: u64 = 65_536;
 
-struct Dialogue {
+struct SmtpSession {
     from: BufReader<Take<OwnedReadHalf>>,
     to: OwnedWriteHalf,
 }
 
 /// Gives the mail to the server, for all its recipients or for none.
-pub async fn send(letter: &Letter, host: &str, port: u16) -> Result<()> {
+pub async fn send(letter: &MailMessage, host: &str, port: u16) -> Result<()> {
     let stream = step(TcpStream::connect((host, port))).await?;
     let (from, to) = stream.into_split();
-    let mut dialogue = Dialogue { from: BufReader::new(from.take(WORDS)), to };
-    dialogue.answer("the connection", '2').await?;
-    let abilities = dialogue.ask("EHLO localhost", '2').await?;
+    let mut dialogue = SmtpSession { from: BufReader::new(from.take(REPLY_BYTES_MAX)), to };
+    dialogue.read_reply("the connection", '2').await?;
+    let abilities = dialogue.command("EHLO localhost", '2').await?;
     let foreign = !letter.from.as_str().is_ascii() || letter.to.iter().any(|to| !to.as_str().is_ascii());
     let form = match (foreign, abilities.to_ascii_uppercase().contains("SMTPUTF8")) {
         (false, _) => "",
         (true, true) => " SMTPUTF8",
         (true, false) => return Err(Error::other("the SMTP server accepts only ASCII addresses")),
     };
-    dialogue.ask(&format!("MAIL FROM:<{}>{form}", letter.from.as_str()), '2').await?;
+    dialogue.command(&format!("MAIL FROM:<{}>{form}", letter.from.as_str()), '2').await?;
     for to in &letter.to {
-        dialogue.ask(&format!("RCPT TO:<{}>", to.as_str()), '2').await?;
+        dialogue.command(&format!("RCPT TO:<{}>", to.as_str()), '2').await?;
     }
-    dialogue.ask("DATA", '3').await?;
+    dialogue.command("DATA", '3').await?;
     // A line that begins with a dot would end the mail.
     let text = letter.text.replace("\r\n.", "\r\n..");
-    dialogue.ask(&format!("{text}."), '2').await?;
+    dialogue.command(&format!("{text}."), '2').await?;
     // The mail is accepted, so the reply to QUIT does not matter.
     let _ = dialogue.to.write_all(b"QUIT\r\n").await;
     Ok(())
 }
 
-impl Dialogue {
-    async fn ask(&mut self, words: &str, wanted: char) -> Result<String> {
+impl SmtpSession {
+    async fn command(&mut self, words: &str, wanted: char) -> Result<String> {
         step(self.to.write_all(format!("{words}\r\n").as_bytes())).await?;
-        self.answer(words.lines().next().unwrap_or_default(), wanted).await
+        self.read_reply(words.lines().next().unwrap_or_default(), wanted).await
     }
 
     /// Reads a possibly multi-line reply, whose code must start with the digit `wanted`.
-    async fn answer(&mut self, asked: &str, wanted: char) -> Result<String> {
+    async fn read_reply(&mut self, asked: &str, wanted: char) -> Result<String> {
         let mut all = String::new();
         loop {
             let mut line = String::new();

@@ -1,19 +1,21 @@
 //! Tests of `MailTo`, with a mock sendmail and a mock SMTP server.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::executor::Surroundings;
-use crate::hands::testing::{Bench, Stage, configuration, in_private_network, ip, resource, until, write_script};
+use crate::hands::executor::ExecutorOptions;
+use crate::hands::testing::{
+    ExecutorFixture, ScriptedAgents, configuration, in_private_network, ip, resource, until, write_script,
+};
 use std::io::{BufRead, BufReader, Write};
 use systole_config::{Resource, ResourceKind};
-use systole_core::{Condition, JobKind, Outcome};
+use systole_core::{GroupCondition, JobKind, JobOutcome};
 
 fn mail(word: &str) -> Resource {
     resource(word, ResourceKind::MailTo)
 }
 
-fn around(sendmail: &str, port: u16) -> Surroundings {
+fn around(sendmail: &str, port: u16) -> ExecutorOptions {
     let mailer = Mailer { sendmail: sendmail.into(), smtp: ("127.0.0.1".to_owned(), port) };
-    Surroundings { mailer, ..Surroundings::default() }
+    ExecutorOptions { mailer, ..ExecutorOptions::default() }
 }
 
 fn tasks() -> usize {
@@ -29,18 +31,18 @@ async fn until_all_are_sent(idle: usize) {
 fn a_missing_mailer_is_one_warning_and_never_a_failed_group() {
     in_private_network(|| async {
         ip("link set lo up");
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
-        let mut bench = Bench::new(vec![group], &around("/nonexistent/sendmail", 25));
+        let mut bench = ExecutorFixture::new(vec![group], &around("/nonexistent/sendmail", 25));
         let idle = tasks();
         for _ in 0..2 {
-            assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-            assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Running));
+            assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));
             bench.note("MailTo::root: notification not sent: there is no mailer").await;
-            assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         }
         until_all_are_sent(idle).await;
-        assert_eq!(bench.work(0, JobKind::Inspect).await, Outcome::Found(Condition::Stopped));
+        assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Stopped));
         assert_eq!(bench.notes.iter().filter(|note| note.contains("no mailer")).count(), 1);
     });
 }
@@ -48,7 +50,7 @@ fn a_missing_mailer_is_one_warning_and_never_a_failed_group() {
 #[test]
 fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let sendmail = stage.path("sendmail");
         let dir = stage.dir.path().display();
         write_script(
@@ -60,19 +62,19 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
             all.filter(|path| path.extension().is_some_and(|e| e == "eml")).collect::<Vec<_>>()
         };
         let group = vec![stage.agent("a", ""), mail("MailTo::root,ops@example.org::Web site")];
-        let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
+        let mut bench = ExecutorFixture::new(vec![group], &around(&sendmail.display().to_string(), 25));
         let idle = tasks();
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         until("the first mail", || !mails().is_empty()).await;
         let text = std::fs::read_to_string(&mails()[0]).unwrap();
         assert!(text.starts_with("-i -- root ops@example.org\n"), "{text}");
         assert!(text.contains("Subject: Web site: started on alpha\n"), "{text}");
         assert!(text.contains("From: \"Systole on alpha\" <root@alpha>\n") && !text.contains('\r'), "{text}");
         assert!(text.ends_with("The resource group a was started on alpha.\n"), "{text}");
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         until_all_are_sent(idle).await;
         assert_eq!(mails().len(), 2);
     });
@@ -81,13 +83,13 @@ fn sendmail_gets_one_notice_for_each_change_and_none_for_nothing() {
 #[test]
 fn a_mail_names_the_group_as_its_owner_does_and_a_refusal_has_the_words_of_the_mailer() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let sendmail = stage.path("sendmail");
         write_script(&sendmail, "#!/bin/sh\necho \"not taken: $(grep ^Subject)\" >&2\nexit 65\n");
         let mut configuration = configuration(vec![vec![mail("MailTo::root")]]);
         configuration.groups[0].name = Some("shop".to_owned());
-        let mut bench = Bench::of(&configuration, &around(&sendmail.display().to_string(), 25));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::of(&configuration, &around(&sendmail.display().to_string(), 25));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         bench.note("failed with exit code 65: not taken: Subject: Resource group shop: started on alpha").await;
     });
 }
@@ -95,36 +97,36 @@ fn a_mail_names_the_group_as_its_owner_does_and_a_refusal_has_the_words_of_the_m
 #[test]
 fn a_group_that_is_tried_for_ever_fills_no_mailbox() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let (sendmail, sent) = (stage.path("sendmail"), stage.path("sent"));
         write_script(&sendmail, &format!("#!/bin/sh\ncat > /dev/null\necho >> {}\n", sent.display()));
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
-        let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
+        let mut bench = ExecutorFixture::new(vec![group], &around(&sendmail.display().to_string(), 25));
         let idle = tasks();
-        for _ in 0..NOTICES {
-            assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
-            assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
+        for _ in 0..NOTIFICATIONS_MAX {
+            assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
+            assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
         }
         bench.note("reached the limit of 12 notifications in 10 min").await;
         until_all_are_sent(idle).await;
-        assert_eq!(std::fs::read_to_string(&sent).unwrap().len(), NOTICES);
+        assert_eq!(std::fs::read_to_string(&sent).unwrap().len(), NOTIFICATIONS_MAX);
     });
 }
 
 #[test]
 fn a_hanging_mailer_delays_nothing() {
     in_private_network(|| async {
-        let stage = Stage::new();
+        let stage = ScriptedAgents::new();
         let sendmail = stage.path("sendmail");
         let pid = stage.path("pid");
         write_script(&sendmail, &format!("#!/bin/sh\necho $$ > {}\nexec sleep 1000\n", pid.display()));
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
-        let mut bench = Bench::new(vec![group], &around(&sendmail.display().to_string(), 25));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench = ExecutorFixture::new(vec![group], &around(&sendmail.display().to_string(), 25));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         until("it hangs", || std::fs::read_to_string(&pid).is_ok_and(|text| !text.is_empty())).await;
         let mailer = std::fs::read_to_string(&pid).unwrap().trim().parse().unwrap();
-        assert_eq!(bench.work(0, JobKind::Stop).await, Outcome::Done);
-        assert!(crate::machine::family::Kin::of(mailer).is_some(), "a job waited until the mailer was killed");
+        assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
+        assert!(crate::machine::family::ProcessStat::of(mailer).is_some(), "a job waited until the mailer was killed");
     });
 }
 
@@ -135,8 +137,9 @@ fn without_sendmail_smtp_is_spoken() {
         let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = server.local_addr().unwrap().port();
         let serving = std::thread::spawn(move || serve_one(&server));
-        let mut bench = Bench::new(vec![vec![mail("MailTo::root::Pair")]], &around("/nonexistent/sendmail", port));
-        assert_eq!(bench.work(0, JobKind::Start).await, Outcome::Done);
+        let mut bench =
+            ExecutorFixture::new(vec![vec![mail("MailTo::root::Pair")]], &around("/nonexistent/sendmail", port));
+        assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         until("the mail has arrived", || serving.is_finished()).await;
         let heard = serving.join().unwrap();
         assert!(heard.contains(&"RCPT TO:<root@localhost>".to_owned()), "{heard:?}");

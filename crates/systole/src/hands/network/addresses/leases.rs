@@ -17,7 +17,7 @@ const SLACK_NS: u64 = 300_000_000;
 
 /// The leases of this node's service addresses.
 #[derive(Debug, Default)]
-pub struct Leases {
+pub struct AddressLeases {
     /// The length of a lease, or `None` if addresses do not expire.
     lifetime_s: Option<u32>,
     /// The time of the last grant, or `None` for an adopted address without one. An address without an entry may be
@@ -29,10 +29,10 @@ pub struct Leases {
     pub(super) withheld: BTreeSet<IpAddr>,
 }
 
-impl Leases {
+impl AddressLeases {
     /// Starts without any grants.
-    pub fn new(lifetime_s: Option<u32>) -> Leases {
-        Leases { lifetime_s, ..Leases::default() }
+    pub fn new(lifetime_s: Option<u32>) -> AddressLeases {
+        AddressLeases { lifetime_s, ..AddressLeases::default() }
     }
 
     /// Records a grant, unless a newer one is known.
@@ -65,7 +65,7 @@ impl Leases {
     }
 
     /// May the address be on this node at this moment?
-    pub fn runs(&self, ip: IpAddr) -> bool {
+    pub fn is_valid(&self, ip: IpAddr) -> bool {
         let unlimited = self.lifetime_s.is_none() || !self.granted_ns.contains_key(&ip);
         let lasts = || self.end_ns(ip).is_some_and(|end_ns| monotonic_ns() < end_ns.max(self.extended_ns(ip)));
         !self.withheld.contains(&ip) && (unlimited || lasts())

@@ -1,24 +1,24 @@
 //! Batches the addresses of groups that start together into one netlink write and one burst of announcements.
 
-use super::Addresses;
+use super::HeldAddresses;
 use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel;
-use crate::hands::network::snapshot::Snapshot;
+use crate::hands::network::snapshot::NetworkSnapshot;
 use crate::hands::task::Locked;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
-use systole_sys::netlink::Address;
+use systole_sys::netlink::InterfaceAddress;
 use systole_sys::wait::monotonic_ns;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// How long a group waits for a valid lease. On an overloaded node, several short leases may expire in transit.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(10);
 
 /// The result of adding a group's addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Taken {
+pub struct AddedAddresses {
     /// All addresses were present already.
     pub before: bool,
     /// When they were added, and when they were announced.
@@ -30,31 +30,39 @@ pub struct Taken {
 
 /// Requests that wait for the next batch.
 #[derive(Debug, Default)]
-pub struct Queue(Locked<Waiting>);
+pub struct AddressQueue(Locked<PendingAddresses>);
 
 #[derive(Debug, Default)]
-struct Waiting {
-    requests: Vec<Request>,
+struct PendingAddresses {
+    requests: Vec<AddressRequest>,
     /// The earliest time of the next write. Pausing for as long as the last one took lets more requests accumulate.
     rests_until: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Request {
+struct AddressRequest {
     specs: Vec<AddressSpec>,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Taken, NetworkError>>,
+    answer: oneshot::Sender<Result<AddedAddresses, NetworkError>>,
 }
 
-impl Queue {
+impl AddressQueue {
     /// Adds and announces the addresses in the next batch.
-    pub async fn take(&self, addresses: &Locked<Addresses>, specs: &[AddressSpec]) -> Result<Taken, NetworkError> {
+    pub async fn take(
+        &self,
+        addresses: &Locked<HeldAddresses>,
+        specs: &[AddressSpec],
+    ) -> Result<AddedAddresses, NetworkError> {
         let (answer, taken) = oneshot::channel();
         if self.0.lock().requests.is_empty() {
             // The new task runs after all ready tasks, so the jobs of one decision share a batch.
             tokio::spawn(drain(self.0.clone(), addresses.clone()));
         }
-        self.0.lock().requests.push(Request { specs: specs.to_vec(), deadline: Instant::now() + PATIENCE, answer });
+        self.0.lock().requests.push(AddressRequest {
+            specs: specs.to_vec(),
+            deadline: Instant::now() + LEASE_TIMEOUT,
+            answer,
+        });
         taken.await.unwrap_or(Err(NetworkError::ShuttingDown))
     }
 
@@ -65,7 +73,7 @@ impl Queue {
     }
 }
 
-async fn drain(waiting: Locked<Waiting>, addresses: Locked<Addresses>) {
+async fn drain(waiting: Locked<PendingAddresses>, addresses: Locked<HeldAddresses>) {
     let rests_until = waiting.lock().rests_until;
     if let Some(until) = rests_until.filter(|until| *until > Instant::now()) {
         sleep_until(until).await;
@@ -75,9 +83,9 @@ async fn drain(waiting: Locked<Waiting>, addresses: Locked<Addresses>) {
     }
 }
 
-impl Waiting {
+impl PendingAddresses {
     /// Serves the requests that have a lease. Returns whether others remain, whose renewal may still be queued.
-    fn serve(&mut self, addresses: &mut Addresses) -> bool {
+    fn serve(&mut self, addresses: &mut HeldAddresses) -> bool {
         let begun = Instant::now();
         self.requests.retain(|request| !request.answer.is_closed());
         if self.requests.iter().any(|one| one.deadline <= begun || addresses.leases.admit(&one.specs).is_ok()) {
@@ -100,10 +108,11 @@ impl Waiting {
     }
 }
 
-type Placed = (Result<Vec<Address>, NetworkError>, Request);
+type PlacedRequest = (Result<Vec<InterfaceAddress>, NetworkError>, AddressRequest);
 
-fn take_all(addresses: &mut Addresses, mut groups: Vec<Placed>, snapshot: &Snapshot) {
-    let all = |groups: &[Placed]| groups.iter().flat_map(|(places, _)| places).flatten().cloned().collect::<Vec<_>>();
+fn take_all(addresses: &mut HeldAddresses, mut groups: Vec<PlacedRequest>, snapshot: &NetworkSnapshot) {
+    let all =
+        |groups: &[PlacedRequest]| groups.iter().flat_map(|(places, _)| places).flatten().cloned().collect::<Vec<_>>();
     for (places, request) in &groups {
         let pairs = request.specs.iter().zip(places.iter().flatten());
         pairs.for_each(|(spec, place)| addresses.hold(spec, Some(place.clone())));
@@ -115,15 +124,21 @@ fn take_all(addresses: &mut Addresses, mut groups: Vec<Placed>, snapshot: &Snaps
         }
     }
     let added = all(&groups);
-    let is_tentative = |place: &Address| snapshot.with_ip(place.ip).any(|on| on.tentative && on.index == place.index);
-    let tentative: Vec<Address> = added.iter().filter(|place| is_tentative(place)).cloned().collect();
+    let is_tentative =
+        |place: &InterfaceAddress| snapshot.with_ip(place.ip).any(|on| on.tentative && on.index == place.index);
+    let tentative: Vec<InterfaceAddress> = added.iter().filter(|place| is_tentative(place)).cloned().collect();
     let usable = addresses.add_again(&tentative, snapshot);
     let up_ns = monotonic_ns();
     let unannounced = addresses.announce_at(&added, snapshot).err();
     let announced_ns = monotonic_ns();
-    for (places, Request { specs, answer, .. }) in groups {
+    for (places, AddressRequest { specs, answer, .. }) in groups {
         let done = places.and_then(|places| if places.iter().any(is_tentative) { usable.clone() } else { Ok(()) });
         let before = specs.iter().all(|spec| snapshot.has(spec));
-        let _ = answer.send(done.map(|()| Taken { before, up_ns, announced_ns, unannounced: unannounced.clone() }));
+        let _ = answer.send(done.map(|()| AddedAddresses {
+            before,
+            up_ns,
+            announced_ns,
+            unannounced: unannounced.clone(),
+        }));
     }
 }

@@ -1,18 +1,18 @@
 //! Adds, renews and removes addresses in batches over netlink. If the kernel rejects a lifetime, the address becomes
 //! permanent, which is better than a service without its address.
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel::{self, netlink};
-use crate::hands::network::reporter::Reporter;
-use crate::hands::work::{Report, Source};
-use crate::protocol::{Detail, Fixed};
+use crate::hands::network::reporter::NetworkReporter;
+use crate::hands::work::{FindingSource, TaskReport};
+use crate::protocol::{FindingDetail, PermanentAddress};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::slice::from_ref;
 use std::time::{Duration, Instant};
-use systole_sys::netlink::{Added, Address, FOREVER};
+use systole_sys::netlink::{AddOutcome, FOREVER, InterfaceAddress};
 
 /// The kernel may remove an address this much before the end of its lifetime.
 const EARLY: Duration = Duration::from_millis(20);
@@ -21,36 +21,36 @@ const READ_WITHIN: Duration = Duration::from_secs(1);
 
 /// Writes addresses, and tracks which removals and expiries to expect.
 #[derive(Debug)]
-pub struct Writer {
+pub struct AddressWriter {
     /// Removals by this program whose event has not come yet.
     pub removals: BTreeMap<IpAddr, u32>,
     /// For each address, the end of its kernel lifetime and the time of its last late renewal.
     ends: BTreeMap<IpAddr, (Instant, Option<Instant>)>,
     /// Addresses whose lifetime was refused, and the list of them that was reported last.
-    fixed: BTreeMap<IpAddr, Fixed>,
-    reported: Vec<Fixed>,
+    fixed: BTreeMap<IpAddr, PermanentAddress>,
+    reported: Vec<PermanentAddress>,
     /// Linux refuses no lifetime except zero, so a test lowers this to see a refusal.
     longest_s: u32,
-    reporter: Reporter,
+    reporter: NetworkReporter,
 }
 
-impl Writer {
+impl AddressWriter {
     /// Creates a writer that has written nothing yet.
-    pub fn new(reporter: Reporter) -> Writer {
+    pub fn new(reporter: NetworkReporter) -> AddressWriter {
         let (removals, ends, fixed) = Default::default();
-        Writer { removals, ends, fixed, reported: Vec::new(), longest_s: FOREVER, reporter }
+        AddressWriter { removals, ends, fixed, reported: Vec::new(), longest_s: FOREVER, reporter }
     }
 
     /// Adds the addresses, or renews those that exist. Tries all, and returns the first error.
-    pub fn add(&mut self, places: &[Address], lifetime_s: Option<u32>) -> Result<(), NetworkError> {
+    pub fn add(&mut self, places: &[InterfaceAddress], lifetime_s: Option<u32>) -> Result<(), NetworkError> {
         kernel::changed();
         let results = netlink(|netlink| Ok(netlink.add_addresses(places, lifetime_s.min(Some(self.longest_s)))))?;
         let (mut added, mut present) = (Ok(()), Vec::new());
         for (place, result) in places.iter().zip(results) {
             match result {
-                Ok(Added::New) => self.written(place.ip, lifetime_s.unwrap_or(FOREVER)),
-                Ok(Added::Already) => present.push(place.clone()),
-                Err(error) if lifetime_s.is_some() && self.fix(place, &error) => {}
+                Ok(AddOutcome::New) => self.written(place.ip, lifetime_s.unwrap_or(FOREVER)),
+                Ok(AddOutcome::Already) => present.push(place.clone()),
+                Err(error) if lifetime_s.is_some() && self.make_permanent(place, &error) => {}
                 Err(error) => {
                     added =
                         added.and(Err(NetworkError::Add { ip: place.ip, prefix: place.prefix, error: error.into() }))
@@ -62,7 +62,7 @@ impl Writer {
     }
 
     /// Sets a new lifetime on the addresses. The kernel re-adds any that are missing.
-    pub fn renew(&mut self, places: &[Address], seconds: u32) -> Result<(), NetworkError> {
+    pub fn renew(&mut self, places: &[InterfaceAddress], seconds: u32) -> Result<(), NetworkError> {
         let mut renewed = Ok(());
         for (place, result) in places.iter().zip(refresh(places, seconds.min(self.longest_s))?) {
             match result {
@@ -70,7 +70,7 @@ impl Writer {
                     self.fixed.remove(&place.ip);
                     self.written(place.ip, seconds);
                 }
-                Err(error) if self.fixed.contains_key(&place.ip) || self.fix(place, &error) => {}
+                Err(error) if self.fixed.contains_key(&place.ip) || self.make_permanent(place, &error) => {}
                 Err(error) => renewed = renewed.and(Err(cannot_keep(place, error))),
             }
         }
@@ -79,7 +79,7 @@ impl Writer {
     }
 
     /// Removes the addresses, and records that their events are expected.
-    pub fn remove(&mut self, places: &[Address]) -> Result<(), NetworkError> {
+    pub fn remove(&mut self, places: &[InterfaceAddress]) -> Result<(), NetworkError> {
         kernel::changed();
         for (place, result) in places.iter().zip(netlink(|netlink| Ok(netlink.remove_addresses(places)))?) {
             result.map_err(|error| NetworkError::Remove { ip: place.ip, error: error.into() })?;
@@ -120,7 +120,7 @@ impl Writer {
     }
 
     /// Makes the address permanent if the error is not transient. Returns whether that succeeded.
-    fn fix(&mut self, place: &Address, error: &io::Error) -> bool {
+    fn make_permanent(&mut self, place: &InterfaceAddress, error: &io::Error) -> bool {
         let lasts =
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied | ErrorKind::Unsupported);
         let helped = lasts && expire(from_ref(place), FOREVER).is_ok();
@@ -130,8 +130,8 @@ impl Writer {
                 "The kernel rejects a lifetime for {address} on {interface} ({error}). The address is permanent \
                  instead, and will not expire if this daemon hangs or is killed"
             );
-            self.reporter.log(Level::Warn, text);
-            self.fixed.insert(address, Fixed { address, interface, why: error.to_string() });
+            self.reporter.log(LogLevel::Warn, text);
+            self.fixed.insert(address, PermanentAddress { address, interface, why: error.to_string() });
         }
         helped
     }
@@ -139,23 +139,25 @@ impl Writer {
     fn report(&mut self) {
         if !self.fixed.values().eq(&self.reported) {
             self.reported = self.fixed.values().cloned().collect();
-            self.reporter
-                .send(Report::Listed(Source::Fixed, self.reported.iter().cloned().map(Detail::Fixed).collect()));
+            self.reporter.send(TaskReport::Listed(
+                FindingSource::Fixed,
+                self.reported.iter().cloned().map(FindingDetail::Fixed).collect(),
+            ));
         }
     }
 }
 
 /// Makes the addresses expire after `seconds`, without falling back to permanent ones.
-pub fn expire(places: &[Address], seconds: u32) -> Result<(), NetworkError> {
+pub fn expire(places: &[InterfaceAddress], seconds: u32) -> Result<(), NetworkError> {
     let mut results = places.iter().zip(refresh(places, seconds)?);
     results.try_for_each(|(place, result)| result.map_err(|error| cannot_keep(place, error)))
 }
 
-fn refresh(places: &[Address], seconds: u32) -> Result<Vec<io::Result<()>>, NetworkError> {
+fn refresh(places: &[InterfaceAddress], seconds: u32) -> Result<Vec<io::Result<()>>, NetworkError> {
     netlink(|netlink| Ok(netlink.refresh_addresses(places, seconds)))
 }
 
-fn cannot_keep(place: &Address, error: io::Error) -> NetworkError {
+fn cannot_keep(place: &InterfaceAddress, error: io::Error) -> NetworkError {
     NetworkError::Renew { ip: place.ip, error: error.into() }
 }
 

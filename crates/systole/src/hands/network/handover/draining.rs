@@ -2,22 +2,22 @@
 //! it has released.
 
 use super::error::HandoverError;
-use super::rules::{ANSWERS, Side};
+use super::rules::{ANSWERS, HandoverInterface};
 use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel::netlink;
-use crate::hands::network::sockets::{Arrivals, PacketSocket};
+use crate::hands::network::sockets::{PacketSocket, ReadReadiness};
 use crate::hands::task::Task;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use systole_sys::probe::StandIn;
+use systole_sys::probe::NdpProxy;
 
 /// The `arp_announce` mode that sends ARP requests from an interface address, not from the packet's source. Otherwise
 /// clients of old connections would learn that the service address is still here. IPv6 always behaves this way.
 const OWN_ADDRESS: u32 = 2;
 
 /// Starts draining. Call this before removing the addresses. The returned tasks answer IPv6 neighbour solicitations.
-pub fn begin(sides: &[Side]) -> Result<Vec<Task>, HandoverError> {
-    for side @ Side { interface, ips, .. } in sides {
+pub fn begin(sides: &[HandoverInterface]) -> Result<Vec<Task>, HandoverError> {
+    for side @ HandoverInterface { interface, ips, .. } in sides {
         let routed = netlink(|netlink| {
             if !side.is_v6() {
                 netlink.set_arp_announce(interface.index, OWN_ADDRESS)?;
@@ -30,23 +30,23 @@ pub fn begin(sides: &[Side]) -> Result<Vec<Task>, HandoverError> {
 }
 
 /// Removes the local routes.
-pub fn end(sides: &[Side]) {
-    for Side { interface, ips, .. } in sides {
+pub fn end(sides: &[HandoverInterface]) {
+    for HandoverInterface { interface, ips, .. } in sides {
         // A route that cannot be removed has gone with its interface, or is swept away at the next start.
         ips.iter().for_each(|ip| drop(netlink(|netlink| netlink.remove_local_route(*ip, interface.index))));
     }
 }
 
 /// The kernel answers for an IPv6 address only while an interface has it. This answers until another machine claims it.
-fn stand_in(side: &Side) -> Result<Task, HandoverError> {
+fn stand_in(side: &HandoverInterface) -> Result<Task, HandoverError> {
     let v6 = |ip: &IpAddr| if let IpAddr::V6(ip) = ip { Some(*ip) } else { None };
     let mut ips: BTreeSet<_> = side.ips.iter().filter_map(v6).collect();
-    let socket = StandIn::on(&side.interface, &ips)
+    let socket = NdpProxy::on(&side.interface, &ips)
         .map(PacketSocket::new)
         .map_err(|error| NetworkError::packet_socket(&side.interface.name, error))?;
     let end = tokio::time::Instant::now() + ANSWERS;
     Ok(Task::spawn(async move {
-        let Ok(arrivals) = Arrivals::at(&*socket) else { return };
+        let Ok(arrivals) = ReadReadiness::at(&*socket) else { return };
         while !ips.is_empty() && arrivals.next().await.is_ok() && tokio::time::Instant::now() < end {
             let _ = socket.answer(&mut ips);
         }

@@ -3,7 +3,7 @@
 use crate::hands::network::kernel::netlink;
 use crate::hands::task::Locked;
 use std::io;
-use systole_sys::netlink::{Netlink, Tables};
+use systole_sys::netlink::{Netlink, NftTables};
 
 /// The name prefix of Systole's tables.
 pub const PREFIX: &str = "systole_";
@@ -11,12 +11,12 @@ pub const PREFIX: &str = "systole_";
 /// Netlink sockets for nftables. There are two because a removal may block on an exiting `nft`. They are opened lazily,
 /// since that loads kernel modules, and stay open, since closing is slow.
 #[derive(Debug, Clone, Default)]
-pub struct Filter {
-    here: Locked<Option<Tables>>,
-    background: Locked<Option<Tables>>,
+pub struct PacketFilter {
+    here: Locked<Option<NftTables>>,
+    background: Locked<Option<NftTables>>,
 }
 
-impl Filter {
+impl PacketFilter {
     /// Removes the routes and tables of an interrupted switchover. Returns whether there were any.
     pub fn sweep(&self, may_have_tables: bool) -> bool {
         let routes = netlink(Netlink::local_routes).unwrap_or_default();
@@ -41,9 +41,9 @@ impl Filter {
     }
 }
 
-fn request<T>(socket: &Locked<Option<Tables>>, work: impl FnOnce(&mut Tables) -> io::Result<T>) -> io::Result<T> {
+fn request<T>(socket: &Locked<Option<NftTables>>, work: impl FnOnce(&mut NftTables) -> io::Result<T>) -> io::Result<T> {
     match &mut *socket.lock() {
         Some(tables) => work(tables),
-        closed => work(closed.insert(Tables::open()?)),
+        closed => work(closed.insert(NftTables::open()?)),
     }
 }

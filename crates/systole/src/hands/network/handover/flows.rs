@@ -13,7 +13,7 @@ const NO_CONNECTION: [u8; 3] = [6, 7, 10];
 
 /// A TCP connection from a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Flow {
+pub struct TcpFlow {
     pub client: SocketAddr,
     pub here: SocketAddr,
     /// This side has closed, and the client has acknowledged that.
@@ -21,7 +21,7 @@ pub struct Flow {
 }
 
 /// All connections of clients to `ips`.
-pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, HandoverError> {
+pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<TcpFlow>, HandoverError> {
     // Reading the tables is slow on a busy server, so use a blocking thread.
     let read = move || {
         let mut flows = Vec::new();
@@ -39,16 +39,16 @@ pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<Flow>, HandoverError> {
 }
 
 /// Parses a row `sl local_address rem_address st ...`. Returns `None` unless it is a connection to one of `ips`.
-fn flow(line: &str, ips: &[IpAddr]) -> Option<Flow> {
+fn flow(line: &str, ips: &[IpAddr]) -> Option<TcpFlow> {
     let mut words = line.split_ascii_whitespace().skip(1);
-    let (here, client) = (end(words.next()?)?, end(words.next()?)?);
+    let (here, client) = (parse_endpoint(words.next()?)?, parse_endpoint(words.next()?)?);
     let state = u8::from_str_radix(words.next()?, 16).ok()?;
     let ours = ips.contains(&here.ip()) && !NO_CONNECTION.contains(&state);
-    ours.then_some(Flow { client, here, finished: state == FIN_WAIT2 })
+    ours.then_some(TcpFlow { client, here, finished: state == FIN_WAIT2 })
 }
 
 /// Parses a hexadecimal `address:port`. The address consists of 32-bit words in native byte order.
-fn end(text: &str) -> Option<SocketAddr> {
+fn parse_endpoint(text: &str) -> Option<SocketAddr> {
     let (address, port) = text.split_once(':')?;
     let word = |at: usize| Some(u32::from_str_radix(address.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
     let ip = match address.len() {

@@ -4,11 +4,11 @@
 //! harm stop matching, because their set elements time out.
 
 use super::error::HandoverError;
-use super::flows::Flow;
+use super::flows::TcpFlow;
 use crate::hands::agent::environment::PATH;
-use crate::hands::agent::process::{Call, CallError, Turn};
-use crate::hands::network::snapshot::Segment;
-use crate::hands::network::wire::{Mac, spell};
+use crate::hands::agent::process::{CallError, ProcessLock, ProgramCall};
+use crate::hands::network::snapshot::AddressSegment;
+use crate::hands::network::wire::{Mac, format_mac};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub const ANSWERS: Duration = Duration::from_secs(10);
 const FLOWS_MAX: u32 = 262_144;
 /// The timeout for `nft`, which normally takes milliseconds.
 const LIMIT: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The size of one argument, below the kernel's limit of 128 KiB.
 const ARGUMENT: usize = 100_000;
 /// Elements of a set in one line.
@@ -31,19 +31,19 @@ const ELEMENTS: usize = 1_000;
 
 /// One interface with addresses of one family that move.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Side {
+pub struct HandoverInterface {
     pub interface: Interface,
     /// The other node's hardware address, if that node may have connections.
     pub other: Option<Mac>,
     pub ips: Vec<IpAddr>,
 }
 
-impl Side {
+impl HandoverInterface {
     /// Creates one entry for each Ethernet segment.
-    pub fn all(segments: Vec<Segment>) -> Result<Vec<Side>, HandoverError> {
-        let side = |Segment { interface, ips, .. }| match interface.name.contains(['"', '\\']) {
+    pub fn all(segments: Vec<AddressSegment>) -> Result<Vec<HandoverInterface>, HandoverError> {
+        let side = |AddressSegment { interface, ips, .. }| match interface.name.contains(['"', '\\']) {
             true => Err(HandoverError::InterfaceName(interface.name)),
-            false => Ok(Side { interface, other: None, ips }),
+            false => Ok(HandoverInterface { interface, other: None, ips }),
         };
         segments.into_iter().filter(|segment| segment.interface.is_ethernet()).map(side).collect()
     }
@@ -58,13 +58,13 @@ impl Side {
     }
 
     /// Whether both have the same interface and address family.
-    pub fn is_like(&self, other: &Side) -> bool {
+    pub fn is_like(&self, other: &HandoverInterface) -> bool {
         (self.interface.index, self.is_v6()) == (other.interface.index, other.is_v6())
     }
 }
 
 /// The nftables keywords and our set names for an address family.
-struct Family {
+struct NftFamily {
     ip: &'static str,
     kind: &'static str,
     tcp: &'static str,
@@ -72,10 +72,11 @@ struct Family {
     sends: &'static str,
 }
 
-const V4: Family = Family { ip: "ip", kind: "ipv4_addr", tcp: "ip protocol tcp", ours: "ours", sends: "sends" };
-const V6: Family = Family { ip: "ip6", kind: "ipv6_addr", tcp: "ip6 nexthdr tcp", ours: "ours6", sends: "sends6" };
+const V4: NftFamily = NftFamily { ip: "ip", kind: "ipv4_addr", tcp: "ip protocol tcp", ours: "ours", sends: "sends" };
+const V6: NftFamily =
+    NftFamily { ip: "ip6", kind: "ipv6_addr", tcp: "ip6 nexthdr tcp", ours: "ours6", sends: "sends6" };
 
-fn family(v6: bool) -> Family {
+fn family(v6: bool) -> NftFamily {
     if v6 { V6 } else { V4 }
 }
 
@@ -85,10 +86,10 @@ fn listed(all: impl Iterator<Item = String>) -> String {
 
 /// Returns rules that create the table and record each new connection. They match only frames for this host, because a
 /// switch may flood the port with others.
-pub fn recording(table: &str, sides: &[Side]) -> String {
+pub fn recording(table: &str, sides: &[HandoverInterface]) -> String {
     let mut text = empty(table);
     for (at, side) in sides.iter().enumerate() {
-        let (device, ips, Family { ip, kind, ours, .. }) = (&side.interface.name, side.ips(), family(side.is_v6()));
+        let (device, ips, NftFamily { ip, kind, ours, .. }) = (&side.interface.name, side.ips(), family(side.is_v6()));
         let _ = write!(
             text,
             "add set netdev {table} {ours} {{ type {kind} . inet_service . {kind} . inet_service; \
@@ -103,13 +104,14 @@ pub fn recording(table: &str, sides: &[Side]) -> String {
 
 /// Returns rules that forward packets of unknown connections to the peer. `flows` are the local connections that
 /// predate the recording. Packets from the peer are never sent back, which prevents loops.
-pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
-    let lasting = |side: &Side| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARDS.as_secs())));
+pub fn forwarding(table: &str, sides: &[HandoverInterface], flows: &[TcpFlow]) -> String {
+    let lasting =
+        |side: &HandoverInterface| listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", FORWARDS.as_secs())));
     let mut text = String::new();
-    let (six, four): (Vec<&Flow>, Vec<&Flow>) = flows.iter().partition(|flow| flow.here.is_ipv6());
-    for (flows, Family { ours, .. }) in [(four, V4), (six, V6)] {
+    let (six, four): (Vec<&TcpFlow>, Vec<&TcpFlow>) = flows.iter().partition(|flow| flow.here.is_ipv6());
+    for (flows, NftFamily { ours, .. }) in [(four, V4), (six, V6)] {
         for flows in flows.chunks(ELEMENTS) {
-            let one = |flow: &&Flow| {
+            let one = |flow: &&TcpFlow| {
                 let (client, here) = (flow.client, flow.here);
                 format!("{} . {} . {} . {}", client.ip(), client.port(), here.ip(), here.port())
             };
@@ -118,8 +120,9 @@ pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
     }
     for (at, side) in sides.iter().enumerate() {
         let Some(other) = side.other else { continue };
-        let (device, own, other) = (&side.interface.name, spell(side.interface.mac.unwrap_or_default()), spell(other));
-        let Family { ip, kind, tcp, ours, sends } = family(side.is_v6());
+        let (device, own, other) =
+            (&side.interface.name, format_mac(side.interface.mac.unwrap_or_default()), format_mac(other));
+        let NftFamily { ip, kind, tcp, ours, sends } = family(side.is_v6());
         let _ = write!(
             text,
             "add set netdev {table} {sends} {{ type {kind}; flags timeout; }}\n\
@@ -136,13 +139,13 @@ pub fn forwarding(table: &str, sides: &[Side], flows: &[Flow]) -> String {
 
 /// Returns rules that let the old active node answer ARP until another node announces the addresses, so that no client
 /// waits. See draining.rs for IPv6.
-pub fn answering(table: &str, sides: &[Side]) -> String {
+pub fn answering(table: &str, sides: &[HandoverInterface]) -> String {
     let mut text = format!(
         "add set netdev {table} answers {{ type ipv4_addr; flags timeout; }}\n\
          add set netdev {table} taken {{ type ipv4_addr; size 65536; flags dynamic; }}\n"
     );
     for (at, side) in sides.iter().enumerate().filter(|(_, side)| !side.is_v6()) {
-        let (device, ips, own) = (&side.interface.name, side.ips(), spell(side.interface.mac.unwrap_or_default()));
+        let (device, ips, own) = (&side.interface.name, side.ips(), format_mac(side.interface.mac.unwrap_or_default()));
         let lasting = listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", ANSWERS.as_secs())));
         let _ = write!(
             text,
@@ -180,7 +183,7 @@ pub fn possible() -> Result<(), HandoverError> {
         return Err(HandoverError::NeedsRoot);
     }
     let interface = Interface { name: "lo".to_owned(), mac: Some([2, 0, 0, 0, 0, 1]), ..Interface::default() };
-    let side = |ip| Side { other: interface.mac, interface: interface.clone(), ips: vec![ip] };
+    let side = |ip| HandoverInterface { other: interface.mac, interface: interface.clone(), ips: vec![ip] };
     let sides = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].map(side);
     let table = "systole_check";
     let text = [recording(table, &sides), forwarding(table, &sides, &[]), answering(table, &sides)].concat();
@@ -197,12 +200,12 @@ pub fn possible() -> Result<(), HandoverError> {
 
 /// Installs the rules atomically. Returns as soon as `done` sees them in the kernel, because `nft` exits only after an
 /// RCU grace period. `turn` stays locked until it has exited.
-pub async fn set(text: &str, turn: &Turn, done: impl Fn() -> bool) -> Result<(), HandoverError> {
-    let mut run = std::pin::pin!(Call::plain(program()?, arguments(text), LIMIT).run(turn));
+pub async fn set(text: &str, turn: &ProcessLock, done: impl Fn() -> bool) -> Result<(), HandoverError> {
+    let mut run = std::pin::pin!(ProgramCall::plain(program()?, arguments(text), LIMIT).run(turn));
     let ended = loop {
         tokio::select! {
             ended = &mut run => break ended,
-            () = tokio::time::sleep(LOOK) => if done() { return Ok(()) },
+            () = tokio::time::sleep(POLL_INTERVAL) => if done() { return Ok(()) },
         }
     };
     match ended {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
-use systole_core::Outsider;
+use systole_core::ExternalHost;
 
 /// A host is forgotten after this much silence.
 const HOUR: Duration = Duration::from_secs(3600);
@@ -11,13 +11,13 @@ const HOUR: Duration = Duration::from_secs(3600);
 const RENEW: Duration = Duration::from_secs(1200);
 const KEPT: usize = 64;
 /// The number of hosts to probe besides the router. More are probed than reported, because some may be cluster nodes.
-const ASKED: usize = 6;
-const TOLD: usize = 4;
+const PROBED: usize = 6;
+const REPORTED: usize = 4;
 /// A host that misses this many probes is not probed again.
 const TRIES: u32 = 3;
 
 #[derive(Debug, Clone, Copy)]
-struct Host {
+struct KnownHost {
     heard: Instant,
     answered: Option<Instant>,
     /// Whether the latest probe is unanswered.
@@ -27,21 +27,21 @@ struct Host {
 
 /// The known hosts, ordered by a hash of their address so that all nodes choose the same ones.
 #[derive(Debug, Default)]
-pub struct Acquaintances {
-    hosts: BTreeMap<(u32, IpAddr), Host>,
+pub struct KnownHosts {
+    hosts: BTreeMap<(u32, IpAddr), KnownHost>,
     router: Option<IpAddr>,
 }
 
-impl Acquaintances {
+impl KnownHosts {
     /// Sets the router, which is always chosen first.
     pub fn set_router(&mut self, router: Option<IpAddr>, now: Instant) {
         self.router = router;
-        router.into_iter().for_each(|ip| self.hear(ip, false, now));
+        router.into_iter().for_each(|ip| self.record_frame(ip, false, now));
     }
 
     /// Records a frame from a host. `answer` is true for a reply, and false for a request.
-    pub fn hear(&mut self, ip: IpAddr, answer: bool, now: Instant) {
-        let new = Host { heard: now, answered: None, open: false, missed: 0 };
+    pub fn record_frame(&mut self, ip: IpAddr, answer: bool, now: Instant) {
+        let new = KnownHost { heard: now, answered: None, open: false, missed: 0 };
         let host = self.hosts.entry((digest(ip), ip)).or_insert(new);
         host.heard = now;
         if answer && host.open {
@@ -55,7 +55,7 @@ impl Acquaintances {
     }
 
     /// Records that a probe was sent to a host.
-    pub fn asked(&mut self, ip: IpAddr) {
+    pub fn record_probe(&mut self, ip: IpAddr) {
         if let Some(host) = self.hosts.get_mut(&(digest(ip), ip)) {
             host.open = true;
         }
@@ -65,16 +65,16 @@ impl Acquaintances {
     pub fn take_stale(&mut self, now: Instant) -> Vec<IpAddr> {
         self.hosts.retain(|_, host| now.duration_since(host.heard) < HOUR);
         self.hosts.values_mut().filter(|host| host.open).for_each(|host| host.missed = host.missed.saturating_add(1));
-        let due = |host: &Host| host.answered.is_none_or(|at| now.duration_since(at) >= RENEW);
-        let chosen = self.chosen(ASKED, |host, _| host.missed < TRIES);
+        let due = |host: &KnownHost| host.answered.is_none_or(|at| now.duration_since(at) >= RENEW);
+        let chosen = self.chosen(PROBED, |host, _| host.missed < TRIES);
         chosen.into_iter().filter(|(_, host)| due(host)).map(|(ip, _)| ip).collect()
     }
 
     /// Returns the router and the first few hosts that have replied within an hour and pass the filter `strange`.
-    pub fn answering(&self, now: Instant, strange: impl Fn(IpAddr) -> bool) -> Vec<Outsider> {
-        let lately = |host: &Host| host.answered.is_some_and(|at| now.duration_since(at) < HOUR);
-        let chosen = self.chosen(TOLD, |host, ip| lately(host) && strange(ip));
-        let told = |(ip, host): (IpAddr, Host)| Outsider {
+    pub fn answering(&self, now: Instant, strange: impl Fn(IpAddr) -> bool) -> Vec<ExternalHost> {
+        let lately = |host: &KnownHost| host.answered.is_some_and(|at| now.duration_since(at) < HOUR);
+        let chosen = self.chosen(REPORTED, |host, ip| lately(host) && strange(ip));
+        let told = |(ip, host): (IpAddr, KnownHost)| ExternalHost {
             id: digest(ip),
             address: ip.to_string(),
             router: self.router == Some(ip),
@@ -88,7 +88,7 @@ impl Acquaintances {
         self.chosen(KEPT, |_, _| true).into_iter().map(|(ip, _)| ip).collect()
     }
 
-    fn chosen(&self, count: usize, fits: impl Fn(&Host, IpAddr) -> bool) -> Vec<(IpAddr, Host)> {
+    fn chosen(&self, count: usize, fits: impl Fn(&KnownHost, IpAddr) -> bool) -> Vec<(IpAddr, KnownHost)> {
         let fitting = || self.hosts.iter().map(|((_, ip), host)| (*ip, *host)).filter(|(ip, host)| fits(host, *ip));
         let router = fitting().filter(|(ip, _)| Some(*ip) == self.router);
         router.chain(fitting().filter(|(ip, _)| Some(*ip) != self.router).take(count)).collect()
@@ -113,7 +113,7 @@ mod tests {
         [10, 9, 0, n].into()
     }
 
-    fn told(known: &Acquaintances, now: Instant) -> Vec<(String, bool, bool)> {
+    fn told(known: &KnownHosts, now: Instant) -> Vec<(String, bool, bool)> {
         known.answering(now, |_| true).into_iter().map(|one| (one.address, one.router, one.answers)).collect()
     }
 
@@ -121,38 +121,38 @@ mod tests {
     fn two_nodes_choose_the_same_neighbours_whatever_they_heard_first() {
         let now = Instant::now();
         let chosen = |order: &mut dyn Iterator<Item = u8>| {
-            let mut known = Acquaintances::default();
+            let mut known = KnownHosts::default();
             for n in order {
-                known.hear(host(n), false, now);
+                known.record_frame(host(n), false, now);
             }
             known.set_router(Some(host(1)), now);
             for ip in known.take_stale(now) {
-                known.asked(ip);
-                known.hear(ip, true, now);
+                known.record_probe(ip);
+                known.record_frame(ip, true, now);
             }
             told(&known, now)
         };
         let first = chosen(&mut (1..=200));
         assert_eq!(first, chosen(&mut (1..=200).rev()));
-        assert_eq!(first.len(), 1 + TOLD);
+        assert_eq!(first.len(), 1 + REPORTED);
         assert_eq!(first[0], ("10.9.0.1".to_owned(), true, true));
     }
 
     #[test]
     fn only_who_has_answered_is_told_and_only_for_an_hour() {
-        let (mut known, now) = (Acquaintances::default(), Instant::now());
-        known.hear(host(7), false, now);
-        known.hear(host(8), true, now);
+        let (mut known, now) = (KnownHosts::default(), Instant::now());
+        known.record_frame(host(7), false, now);
+        known.record_frame(host(8), true, now);
         assert_eq!(told(&known, now), [], "an answer to somebody else");
-        known.asked(host(8));
-        known.hear(host(8), true, now);
+        known.record_probe(host(8));
+        known.record_frame(host(8), true, now);
         for _ in 0..TRIES {
             assert_eq!(known.take_stale(now), [host(7)]);
-            known.asked(host(7));
+            known.record_probe(host(7));
         }
         assert!(known.take_stale(now).is_empty(), "one has answered, the other never does");
         assert_eq!(told(&known, now), [("10.9.0.8".to_owned(), false, true)]);
-        known.asked(host(8));
+        known.record_probe(host(8));
         assert_eq!(told(&known, now), [("10.9.0.8".to_owned(), false, false)]);
         assert_eq!(told(&known, now + HOUR), []);
         known.take_stale(now + HOUR);

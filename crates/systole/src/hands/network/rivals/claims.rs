@@ -1,8 +1,8 @@
 //! Tracks address conflicts, and decides when to defend an address and when to report a conflict or its end.
 
-use crate::hands::network::wire::decoys::Suspects;
-use crate::hands::network::wire::{Mac, spell};
-use crate::protocol::Rival;
+use crate::hands::network::wire::decoys::ProxySuspects;
+use crate::hands::network::wire::{Mac, format_mac};
+use crate::protocol::AddressConflict;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
@@ -34,9 +34,9 @@ struct Sighting<T> {
 
 /// The current address conflicts and ARP proxies.
 #[derive(Debug, Default)]
-pub struct Claims {
+pub struct ConflictTracker {
     /// Possible ARP proxies on all segments. They are kept when a listener closes.
-    pub suspects: Suspects,
+    pub suspects: ProxySuspects,
     /// The conflicts by address and MAC, each with its interface index.
     claims: BTreeMap<(IpAddr, Mac), Sighting<u32>>,
     /// Proxies that have claimed a held address. Other proxies disturb nobody.
@@ -46,7 +46,7 @@ pub struct Claims {
     unanswered: BTreeMap<IpAddr, Sighting<Ipv4Addr>>,
 }
 
-impl Claims {
+impl ConflictTracker {
     /// Records that another host claims a held address. Returns whether to defend it.
     pub fn record(&mut self, ip: IpAddr, mac: Mac, interface: u32, now: Instant) -> bool {
         if !self.proxies.contains(&mac) && (self.claims.len() < CLAIMS_MAX || self.claims.contains_key(&(ip, mac))) {
@@ -91,21 +91,21 @@ impl Claims {
     }
 
     /// Expires old entries and returns the events to report. `name` maps an interface index to its name.
-    pub fn settle(&mut self, now: Instant, name: impl Fn(u32) -> String) -> Vec<Event> {
+    pub fn reconcile(&mut self, now: Instant, name: impl Fn(u32) -> String) -> Vec<Event> {
         let mut events = Vec::new();
         self.suspects.forget_after(PROXY_OVER, now);
         self.proxies.retain(|mac| self.suspects.is_proxy(*mac));
         self.claims.retain(|&(ip, mac), claim| {
             if self.suspects.is_proxy(mac) {
                 let is_new = self.proxies.insert(mac);
-                events.extend(is_new.then(|| Event::AnswersForAll { interface: name(claim.at), by: spell(mac) }));
+                events.extend(is_new.then(|| Event::ProxyArp { interface: name(claim.at), by: format_mac(mac) }));
                 return false;
             }
             let is_repeated = claim.last.duration_since(claim.first) >= REPEATED_AFTER;
             let over = now.duration_since(claim.last) >= if is_repeated { OVER } else { UNCONFIRMED };
             let stands = !over && is_repeated && now.duration_since(claim.first) >= SETTLED;
             if std::mem::replace(&mut claim.reported, stands) != stands {
-                events.push(Event::AlsoAnswers { address: ip.to_string(), by: spell(mac), over });
+                events.push(Event::AddressConflict { address: ip.to_string(), by: format_mac(mac), over });
             }
             !over
         });
@@ -113,9 +113,9 @@ impl Claims {
     }
 
     /// Returns the reported conflicts that persist.
-    pub fn rivals(&self, now: Instant) -> Vec<Rival> {
+    pub fn conflicts(&self, now: Instant) -> Vec<AddressConflict> {
         let ms = |since| crate::time::ms(now.duration_since(since));
-        let rival = |address, by, (first, last), unanswered| Rival {
+        let rival = |address, by, (first, last), unanswered| AddressConflict {
             address,
             by,
             for_ms: ms(first),
@@ -123,9 +123,9 @@ impl Claims {
             unanswered,
         };
         let claims = self.claims.iter().filter(|(_, seen)| seen.reported);
-        let claims = claims.map(|((ip, mac), seen)| rival(Some(*ip), spell(*mac), (seen.first, seen.last), false));
+        let claims = claims.map(|((ip, mac), seen)| rival(Some(*ip), format_mac(*mac), (seen.first, seen.last), false));
         let proxies = self.proxies.iter().filter_map(|mac| Some((*mac, self.suspects.get(*mac)?)));
-        let proxies = proxies.map(|(mac, seen)| rival(None, spell(mac), (seen.first, seen.last), false));
+        let proxies = proxies.map(|(mac, seen)| rival(None, format_mac(mac), (seen.first, seen.last), false));
         let hosts = self.unanswered.iter().filter(|(_, seen)| seen.reported);
         let hosts = hosts.map(|(ip, seen)| rival(Some(*ip), seen.at.to_string(), (seen.first, seen.last), true));
         claims.chain(proxies).chain(hosts).collect()

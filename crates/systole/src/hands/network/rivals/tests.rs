@@ -2,47 +2,47 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::hands::network::Network;
+use crate::hands::network::ServiceNetwork;
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{VirtualTime, cable, found, in_private_network, ip, until};
-use crate::protocol::Rival;
+use crate::hands::testing::{VirtualTime, found, in_private_network, ip, until, veth_pair};
+use crate::protocol::AddressConflict;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_core::Event;
 use systole_sys::announce::Announcer;
 use systole_sys::netlink::Netlink;
-use systole_sys::probe::Prober;
+use systole_sys::probe::NeighbourSocket;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The MAC address of the conflicting host, which no local interface has.
 const STRANGER: &str = "02:00:00:00:00:99";
 
-struct Bench {
-    network: Network,
-    reports: UnboundedReceiver<Report>,
-    shown: Vec<Rival>,
+struct ConflictFixture {
+    network: ServiceNetwork,
+    reports: UnboundedReceiver<TaskReport>,
+    shown: Vec<AddressConflict>,
     specs: Vec<AddressSpec>,
 }
 
-impl Bench {
+impl ConflictFixture {
     /// Holds an address of each family. The far end's socket opens before the first probe, because the next one comes a
     /// minute later.
-    async fn new() -> (Bench, Prober) {
-        cable();
+    async fn new() -> (ConflictFixture, NeighbourSocket) {
+        veth_pair();
         let (network, reports) = node(None);
         let specs = vec![spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
         assert_eq!(network.take(&specs).await.unwrap().unannounced, None);
-        let ear = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+        let ear = NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
         tokio::spawn(watch(network.addresses.clone(), Arc::default(), Vec::new()));
-        (Bench { network, reports, shown: Vec::new(), specs }, ear)
+        (ConflictFixture { network, reports, shown: Vec::new(), specs }, ear)
     }
 
     /// Waits for the next conflict event.
     async fn news(&mut self) -> Event {
         loop {
             match self.reports.recv().await.unwrap() {
-                Report::Told(event) => return event,
-                Report::Listed(_, rivals) => self.shown = found(rivals).by_kind().rivals,
+                TaskReport::Event(event) => return event,
+                TaskReport::Listed(_, rivals) => self.shown = found(rivals).by_kind().address_conflicts,
                 other => panic!("{other:?}"),
             }
         }
@@ -50,8 +50,8 @@ impl Bench {
 
     async fn shows(&mut self, count: usize) {
         while self.shown.len() != count {
-            if let Report::Listed(_, rivals) = self.reports.recv().await.unwrap() {
-                self.shown = found(rivals).by_kind().rivals;
+            if let TaskReport::Listed(_, rivals) = self.reports.recv().await.unwrap() {
+                self.shown = found(rivals).by_kind().address_conflicts;
             }
         }
     }
@@ -79,21 +79,21 @@ fn keep_claiming(announcer: Announcer, address: &str) -> Task {
 fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = Bench::new().await;
+        let (mut bench, ear) = ConflictFixture::new().await;
         // The first probe shows that the detector is listening.
         let four: IpAddr = "10.9.0.50".parse().unwrap();
-        until("asked for", || ear.heard().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
+        until("asked for", || ear.receive().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
         for address in ["10.9.0.50", "fd09::50"] {
             let _claims = keep_claiming(stranger(), address);
             let address: IpAddr = address.parse().unwrap();
             if address.is_ipv4() {
                 until("answered", || {
-                    ear.heard().unwrap().iter().any(|heard| heard.wants.is_none() && heard.ip == four)
+                    ear.receive().unwrap().iter().any(|heard| heard.wants.is_none() && heard.ip == four)
                 })
                 .await;
             }
             let told = bench.news().await;
-            let wanted = Event::AlsoAnswers { address: address.to_string(), by: STRANGER.into(), over: false };
+            let wanted = Event::AddressConflict { address: address.to_string(), by: STRANGER.into(), over: false };
             assert_eq!(told, wanted);
         }
         bench.shows(2).await;
@@ -104,17 +104,17 @@ fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
 }
 
 #[test]
-fn what_claims_nothing_of_ours_is_not_heard_and_our_own_voice_is_none() {
+fn unrelated_and_local_announcements_are_ignored() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = Bench::new().await;
-        until("asked for", || !ear.heard().unwrap().is_empty()).await;
+        let (mut bench, ear) = ConflictFixture::new().await;
+        until("asked for", || !ear.receive().unwrap().is_empty()).await;
         let _foreign = keep_claiming(stranger(), "10.9.0.51");
         // A second local interface on the same network.
         let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
         let _rival = keep_claiming(stranger(), "fd09::50");
         // Only the last of the three is reported.
-        assert!(matches!(bench.news().await, Event::AlsoAnswers { address, .. } if address == "fd09::50"));
+        assert!(matches!(bench.news().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
         bench.shows(1).await;
     });
 }
@@ -123,17 +123,17 @@ fn what_claims_nothing_of_ours_is_not_heard_and_our_own_voice_is_none() {
 fn a_proxy_is_found_out_by_asking_for_what_nobody_has() {
     in_private_network(|| async {
         let _time = VirtualTime::start();
-        let (mut bench, ear) = Bench::new().await;
+        let (mut bench, ear) = ConflictFixture::new().await;
         let mouth = stranger();
         let proxy = tokio::spawn(async move {
             loop {
-                for asked in ear.heard().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
                     mouth.announce(asked).unwrap();
                 }
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        assert_eq!(bench.news().await, Event::AnswersForAll { interface: "left".into(), by: STRANGER.into() });
+        assert_eq!(bench.news().await, Event::ProxyArp { interface: "left".into(), by: STRANGER.into() });
         bench.shows(1).await;
         assert_eq!(bench.shown[0].address, None);
         proxy.abort();

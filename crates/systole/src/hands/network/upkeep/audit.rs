@@ -1,16 +1,16 @@
 //! A check that runs every second. It removes stray service addresses, and fails a group whose addresses cannot be
 //! kept.
 
-use super::placement::Groups;
-use crate::bridge::Level;
-use crate::hands::network::addresses::Addresses;
-use crate::hands::network::drift::{Drift, Want};
+use super::placement::GroupAddresses;
+use crate::bridge::LogLevel;
+use crate::hands::network::addresses::HeldAddresses;
+use crate::hands::network::drift::{AddressDrift, DesiredPresence};
 use crate::hands::network::error::NetworkError;
 use crate::hands::network::kernel;
-use crate::hands::network::ledger::{Fight, Ledger};
+use crate::hands::network::ledger::{Interference, InterferenceCounts};
 use crate::hands::task::Locked;
 use crate::hands::tick;
-use crate::hands::work::Report;
+use crate::hands::work::TaskReport;
 use std::time::Instant;
 use systole_config::address::AddressSpec;
 use systole_core::{GroupId, Input};
@@ -18,7 +18,7 @@ use systole_core::{GroupId, Input};
 /// The group fails when an address is missing in this many consecutive audits.
 const MISSING: u32 = 3;
 
-struct Audit {
+struct AddressAudit {
     group: GroupId,
     specs: Vec<AddressSpec>,
     missing_in_a_row: u32,
@@ -27,32 +27,39 @@ struct Audit {
 }
 
 /// Runs the audit until the task is dropped.
-pub async fn each_second(addresses: Locked<Addresses>, groups: Groups, is_here: impl Fn(GroupId) -> Option<bool>) {
-    let new = |(group, specs)| Audit { group, specs, missing_in_a_row: 0, refused: None };
-    let mut audits: Vec<Audit> = groups.into_iter().map(new).collect();
+pub async fn each_second(
+    addresses: Locked<HeldAddresses>,
+    groups: GroupAddresses,
+    is_here: impl Fn(GroupId) -> Option<bool>,
+) {
+    let new = |(group, specs)| AddressAudit { group, specs, missing_in_a_row: 0, refused: None };
+    let mut audits: Vec<AddressAudit> = groups.into_iter().map(new).collect();
     while !audits.is_empty() {
         tick::next().await;
         let Ok(snapshot) = kernel::snapshot() else { continue };
         let mut addresses = addresses.lock();
         let elsewhere = audits.iter().filter(|one| is_here(one.group) == Some(false)).flat_map(|one| &one.specs);
-        let drift = Drift::between(addresses.wanted().chain(elsewhere.map(|spec| (spec, Want::Elsewhere))), &snapshot);
+        let drift = AddressDrift::between(
+            addresses.wanted().chain(elsewhere.map(|spec| (spec, DesiredPresence::Elsewhere))),
+            &snapshot,
+        );
         for audit in &mut audits {
             let failure = is_here(audit.group).and_then(|here| match here {
                 true => audit.check_held(&drift, &mut addresses.ledger, Instant::now()),
                 false => audit.remove_strays(&drift, &mut addresses, Instant::now()),
             });
             if let Some(why) = failure {
-                addresses.reporter.send(Report::News(Input::ResourceFailed { group: audit.group, why }));
+                addresses.reporter.send(TaskReport::Input(Input::ResourceFailed { group: audit.group, why }));
             }
         }
         addresses.ledger.repairs.clear();
     }
 }
 
-impl Audit {
+impl AddressAudit {
     /// Checks an active group, and returns the reason if it has failed.
-    fn check_held(&mut self, drift: &Drift, ledger: &mut Ledger, now: Instant) -> Option<String> {
-        let (ips, fight) = (self.specs.iter().map(|spec| spec.ip), Fight::Repaired(self.group));
+    fn check_held(&mut self, drift: &AddressDrift, ledger: &mut InterferenceCounts, now: Instant) -> Option<String> {
+        let (ips, fight) = (self.specs.iter().map(|spec| spec.ip), Interference::Repaired(self.group));
         let missing = ips.clone().find(|ip| drift.missing.contains(ip));
         self.missing_in_a_row = if missing.is_some() { self.missing_in_a_row + 1 } else { 0 };
         // Addresses that disappear together, as in a network restart, count once.
@@ -63,7 +70,7 @@ impl Audit {
             Some(ip) if self.missing_in_a_row == MISSING => {
                 format!("{ip} was removed by another program and could not be restored")
             }
-            _ if ledger.is_lost(fight, now) => format!(
+            _ if ledger.exceeds_limit(fight, now) => format!(
                 "another program removed the service address or its subnet route {} times within 10 min",
                 ledger.count(fight, now)
             ),
@@ -74,18 +81,18 @@ impl Audit {
     }
 
     /// Removes the addresses of an inactive group. Returns the reason if this node can no longer run the group.
-    fn remove_strays(&mut self, drift: &Drift, addresses: &mut Addresses, now: Instant) -> Option<String> {
+    fn remove_strays(&mut self, drift: &AddressDrift, addresses: &mut HeldAddresses, now: Instant) -> Option<String> {
         self.missing_in_a_row = 0;
-        addresses.ledger.forget(Fight::Repaired(self.group));
-        if addresses.ledger.is_lost(Fight::Stray(self.group), now) {
+        addresses.ledger.forget(Interference::Repaired(self.group));
+        if addresses.ledger.exceeds_limit(Interference::Stray(self.group), now) {
             return None;
         }
         for spec @ AddressSpec { ip, .. } in self.specs.iter().filter(|spec| drift.stray.contains(&spec.ip)) {
-            if addresses.ledger.record(Fight::Stray(self.group), now) {
+            if addresses.ledger.record(Interference::Stray(self.group), now) {
                 let why =
                     format!("another program keeps adding {ip} to this node, although its group does not run here");
                 addresses.reporter.log(
-                    Level::Error,
+                    LogLevel::Error,
                     format!("{why}; find and stop that program. The address is left in place for 10 min"),
                 );
                 return Some(why);
@@ -94,8 +101,8 @@ impl Audit {
             let removed =
                 format!("another program added {ip} to this node, although its group does not run here; removed it");
             match &refused {
-                None => addresses.reporter.log(Level::Warn, removed),
-                Some(why) if refused != self.refused => addresses.reporter.log(Level::Error, why.to_string()),
+                None => addresses.reporter.log(LogLevel::Warn, removed),
+                Some(why) if refused != self.refused => addresses.reporter.log(LogLevel::Error, why.to_string()),
                 Some(_) => {}
             }
             self.refused = refused;
@@ -113,12 +120,13 @@ mod tests {
     #[test]
     fn the_sixth_repair_in_ten_minutes_fails_a_group_however_many_addresses_it_has() {
         let specs: Vec<_> = (1..10).map(|n| spec(&format!("10.9.0.{n}"))).collect();
-        let (mut ledger, start) = (Ledger::default(), Instant::now());
+        let (mut ledger, start) = (InterferenceCounts::default(), Instant::now());
         specs.iter().for_each(|spec| ledger.repaired(spec.ip));
-        let mut audit = Audit { group: GroupId::of_key("web"), specs, missing_in_a_row: 0, refused: None };
+        let mut audit = AddressAudit { group: GroupId::of_key("web"), specs, missing_in_a_row: 0, refused: None };
         let mut minutes = vec![0, 6, 7, 8, 9, 10, 11, 12];
-        minutes
-            .retain(|at| audit.check_held(&Drift::default(), &mut ledger, start + Duration::from_mins(*at)).is_some());
+        minutes.retain(|at| {
+            audit.check_held(&AddressDrift::default(), &mut ledger, start + Duration::from_mins(*at)).is_some()
+        });
         assert_eq!(minutes, [11]);
     }
 }

@@ -1,10 +1,10 @@
 //! Reports to the heart process which interfaces each group needs, and where the node's own addresses have changed.
 
-use crate::bridge::Level;
+use crate::bridge::LogLevel;
 use crate::hands::network::kernel;
-use crate::hands::network::reporter::Reporter;
-use crate::hands::network::snapshot::Snapshot;
-use crate::hands::work::Report;
+use crate::hands::network::reporter::NetworkReporter;
+use crate::hands::network::snapshot::NetworkSnapshot;
+use crate::hands::work::TaskReport;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,23 +13,24 @@ use systole_core::GroupId;
 use systole_sys::netlink::KernelEvent;
 
 /// The service addresses of each group.
-pub type Groups = Vec<(GroupId, Vec<AddressSpec>)>;
+pub type GroupAddresses = Vec<(GroupId, Vec<AddressSpec>)>;
 
 /// The last reported interfaces and local addresses.
 #[derive(Debug)]
-pub struct Placement {
-    groups: Groups,
+pub struct InterfaceTracker {
+    groups: GroupAddresses,
     services: Arc<BTreeSet<IpAddr>>,
-    reported: BTreeMap<GroupId, Report>,
+    reported: BTreeMap<GroupId, TaskReport>,
     /// The machine's own addresses with their prefixes, by the name of the interface.
     own: BTreeMap<String, BTreeSet<(IpAddr, u8)>>,
-    reporter: Reporter,
+    reporter: NetworkReporter,
 }
 
-impl Placement {
+impl InterfaceTracker {
     /// Sends the first report immediately, so that it arrives before the hands process reports ready.
-    pub fn new(groups: Groups, services: Arc<BTreeSet<IpAddr>>, reporter: Reporter) -> Placement {
-        let mut placement = Placement { groups, services, reported: BTreeMap::new(), own: BTreeMap::new(), reporter };
+    pub fn new(groups: GroupAddresses, services: Arc<BTreeSet<IpAddr>>, reporter: NetworkReporter) -> InterfaceTracker {
+        let mut placement =
+            InterfaceTracker { groups, services, reported: BTreeMap::new(), own: BTreeMap::new(), reporter };
         placement.update();
         placement
     }
@@ -45,9 +46,9 @@ impl Placement {
         for (group, specs) in &self.groups {
             let report = place(*group, specs, &snapshot);
             if self.reported.insert(*group, report.clone()).as_ref() != Some(&report) {
-                if let Report::Placed { lacks: Some(why), .. } = &report {
+                if let TaskReport::Placed { lacks: Some(why), .. } = &report {
                     self.reporter
-                        .log(Level::Warn, format!("{why}; this node cannot run the group until that is fixed"));
+                        .log(LogLevel::Warn, format!("{why}; this node cannot run the group until that is fixed"));
                 }
                 self.reporter.send(report);
             }
@@ -57,7 +58,7 @@ impl Placement {
             let all = snapshot.addresses.iter().filter(|on| on.index == interface.index);
             let own = all.filter(|on| !self.services.contains(&on.ip)).map(|on| (on.ip, on.prefix)).collect();
             if before.get(&interface.name) != Some(&own) {
-                self.reporter.send(Report::Readdressed(interface.name.clone()));
+                self.reporter.send(TaskReport::Readdressed(interface.name.clone()));
             }
             self.own.insert(interface.name, own);
         }
@@ -65,7 +66,7 @@ impl Placement {
 }
 
 /// Reports a group's interfaces: those that have its addresses, or would get them.
-fn place(group: GroupId, specs: &[AddressSpec], snapshot: &Snapshot) -> Report {
+fn place(group: GroupId, specs: &[AddressSpec], snapshot: &NetworkSnapshot) -> TaskReport {
     let (mut interfaces, mut lacks) = (Vec::new(), None);
     for spec in specs {
         match snapshot.find(spec).next().map_or_else(|| snapshot.place(spec), |on| Ok(on.address())) {
@@ -76,7 +77,7 @@ fn place(group: GroupId, specs: &[AddressSpec], snapshot: &Snapshot) -> Report {
             Err(why) => lacks = lacks.or_else(|| Some(why.to_string())),
         }
     }
-    Report::Placed { group, interfaces, lacks }
+    TaskReport::Placed { group, interfaces, lacks }
 }
 
 #[cfg(test)]

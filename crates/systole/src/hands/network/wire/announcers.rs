@@ -1,8 +1,8 @@
 //! Announces service addresses by gratuitous ARP and unsolicited neighbour advertisements.
 
-use super::pace::PACE;
+use super::pace::ARP_LIMITER;
 use crate::hands::network::error::NetworkError;
-use crate::hands::network::snapshot::Snapshot;
+use crate::hands::network::snapshot::NetworkSnapshot;
 use crate::hands::tick;
 use std::collections::BTreeMap;
 use std::io;
@@ -23,7 +23,7 @@ impl Announcers {
     /// earlier announcements.
     pub fn send(
         &mut self,
-        snapshot: &Snapshot,
+        snapshot: &NetworkSnapshot,
         mut ips_on: impl FnMut(u32) -> Vec<(IpAddr, u32)>,
     ) -> Result<(), NetworkError> {
         let mut result = Ok(());
@@ -32,7 +32,7 @@ impl Announcers {
             if ips.is_empty() {
                 continue;
             }
-            let frames = PACE.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, tick::now()));
+            let frames = ARP_LIMITER.with_borrow_mut(|pace| pace.announcements(interface.index, &ips, tick::now()));
             let send = |socket: &Announcer| frames.iter().try_for_each(|(ip, form)| socket.announce_as(*ip, *form));
             // A full queue truncates the burst, and the next repetition makes up for it.
             if let Err(error) = self.open(interface).and_then(send)

@@ -39,28 +39,28 @@ pub fn draw(ip: IpAddr, prefix: u8, is_used: impl Fn(&IpAddr) -> bool, random: i
 
 /// The machines that have answered for decoys.
 #[derive(Debug, Default)]
-pub struct Suspects(BTreeMap<Mac, Suspect>);
+pub struct ProxySuspects(BTreeMap<Mac, ProxySuspect>);
 
 /// The decoys that one host has answered for, and when.
 #[derive(Debug)]
-pub struct Suspect {
+pub struct ProxySuspect {
     pub decoys: BTreeSet<IpAddr>,
     pub first: Instant,
     pub last: Instant,
 }
 
-impl Suspects {
+impl ProxySuspects {
     /// Records a reply for a decoy.
     pub fn record(&mut self, mac: Mac, decoy: IpAddr, now: Instant) {
         if self.0.len() < SUSPECTS_MAX || self.0.contains_key(&mac) {
-            let suspect = self.0.entry(mac).or_insert(Suspect { decoys: BTreeSet::new(), first: now, last: now });
+            let suspect = self.0.entry(mac).or_insert(ProxySuspect { decoys: BTreeSet::new(), first: now, last: now });
             suspect.decoys.extend((suspect.decoys.len() < DECOYS).then_some(decoy));
             suspect.last = now;
         }
     }
 
     /// Returns the record of a host that has answered for any decoy.
-    pub fn get(&self, mac: Mac) -> Option<&Suspect> {
+    pub fn get(&self, mac: Mac) -> Option<&ProxySuspect> {
         self.0.get(&mac)
     }
 
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn suspects_are_bounded() {
-        let mut suspects = Suspects::default();
+        let mut suspects = ProxySuspects::default();
         (0..=255).for_each(|n| suspects.record([n; 6], [192, 0, 2, 1].into(), Instant::now()));
         assert_eq!(suspects.0.len(), SUSPECTS_MAX);
     }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
-use systole_sys::announce::Form;
+use systole_sys::announce::ArpKind;
 
 /// The frames per second, one below the switches' threshold.
 const LIMIT: usize = 14;
@@ -15,12 +15,12 @@ const SECOND: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// All tasks of hands run on one thread.
-    pub static PACE: RefCell<Pace> = RefCell::default();
+    pub static ARP_LIMITER: RefCell<ArpRateLimiter> = RefCell::default();
 }
 
 /// The priority of a probe under the rate limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Need {
+pub enum ProbePriority {
     /// The probe is optional.
     Low,
     Normal,
@@ -33,10 +33,10 @@ const BETTER: usize = 4;
 
 /// The rate limiter, with the recent frames of each interface by index.
 #[derive(Debug, Default)]
-pub struct Pace(BTreeMap<u32, Port>);
+pub struct ArpRateLimiter(BTreeMap<u32, InterfaceBudget>);
 
 #[derive(Debug, Default)]
-struct Port {
+struct InterfaceBudget {
     sent: VecDeque<Instant>,
     /// The frames that the last probe reserved for upcoming announcements.
     spared: usize,
@@ -45,22 +45,22 @@ struct Port {
 
 /// A reservation of the frames that a failover needs: one probe, and one announcement per address.
 #[derive(Debug)]
-pub struct Needed {
+pub struct FrameReservation {
     index: u32,
     frames: usize,
 }
 
-impl Needed {
+impl FrameReservation {
     /// Reserves frames on an interface until the value is dropped.
-    pub fn on(index: u32, addresses: usize) -> Needed {
+    pub fn on(index: u32, addresses: usize) -> FrameReservation {
         let frames = addresses + 1;
-        PACE.with_borrow_mut(|pace| pace.0.entry(index).or_default().needed += frames);
-        Needed { index, frames }
+        ARP_LIMITER.with_borrow_mut(|pace| pace.0.entry(index).or_default().needed += frames);
+        FrameReservation { index, frames }
     }
 
     /// Waits until groups that are probed at the same time have all made their reservations.
-    pub async fn gather(of: &[Needed]) {
-        let count = || of.iter().map(|needed| Needed::all_on(needed.index)).sum::<usize>();
+    pub async fn gather(of: &[FrameReservation]) {
+        let count = || of.iter().map(|needed| FrameReservation::all_on(needed.index)).sum::<usize>();
         let mut before = 0;
         while count() != before && before < LIMIT {
             before = count();
@@ -70,36 +70,36 @@ impl Needed {
 
     /// Returns the frames reserved by all running probes on an interface.
     pub fn all_on(index: u32) -> usize {
-        PACE.with_borrow(|pace| pace.0.get(&index).map_or(0, |port| port.needed))
+        ARP_LIMITER.with_borrow(|pace| pace.0.get(&index).map_or(0, |port| port.needed))
     }
 }
 
-impl Drop for Needed {
+impl Drop for FrameReservation {
     fn drop(&mut self) {
-        PACE.with_borrow_mut(|pace| pace.0.entry(self.index).or_default().needed -= self.frames);
+        ARP_LIMITER.with_borrow_mut(|pace| pace.0.entry(self.index).or_default().needed -= self.frames);
     }
 }
 
-impl Pace {
-    fn lately(&mut self, index: u32, now: Instant) -> usize {
-        let Port { sent, .. } = self.0.entry(index).or_default();
+impl ArpRateLimiter {
+    fn recent_frames(&mut self, index: u32, now: Instant) -> usize {
+        let InterfaceBudget { sent, .. } = self.0.entry(index).or_default();
         sent.retain(|at| now.duration_since(*at) < SECOND);
         sent.len()
     }
 
     fn note(&mut self, index: u32, frames: usize, now: Instant) {
-        let Port { sent, .. } = self.0.entry(index).or_default();
+        let InterfaceBudget { sent, .. } = self.0.entry(index).or_default();
         sent.extend(std::iter::repeat_n(now, frames.min(LIMIT)));
         sent.drain(..sent.len().saturating_sub(LIMIT));
     }
 
     /// Whether a probe may be sent while leaving room for `spared` frames. If so, counts it.
-    pub fn may(&mut self, index: u32, spared: usize, need: Need, now: Instant) -> bool {
-        let used = self.lately(index, now) + spared;
+    pub fn admit(&mut self, index: u32, spared: usize, need: ProbePriority, now: Instant) -> bool {
+        let used = self.recent_frames(index, now) + spared;
         let may = match need {
-            Need::Low => used + BETTER < LIMIT,
-            Need::Normal => used < LIMIT,
-            Need::Must => true,
+            ProbePriority::Low => used + BETTER < LIMIT,
+            ProbePriority::Normal => used < LIMIT,
+            ProbePriority::Must => true,
         };
         if may {
             self.note(index, 1, now);
@@ -111,12 +111,12 @@ impl Pace {
     /// Returns the frames that announce these addresses. Each address gets one regardless of the limit, or it would be
     /// unreachable. Its other form (request or reply) follows if there is room, and otherwise goes first next time.
     /// With more addresses than the limit, all frames are sent.
-    pub fn announcements(&mut self, index: u32, ips: &[(IpAddr, u32)], now: Instant) -> Vec<(IpAddr, Form)> {
-        let form = |turn: u32| if turn.is_multiple_of(2) { Form::Request } else { Form::Reply };
+    pub fn announcements(&mut self, index: u32, ips: &[(IpAddr, u32)], now: Instant) -> Vec<(IpAddr, ArpKind)> {
+        let form = |turn: u32| if turn.is_multiple_of(2) { ArpKind::Request } else { ArpKind::Reply };
         let arp = ips.iter().filter(|(ip, _)| ip.is_ipv4());
         let count = arp.clone().count();
-        let lately = self.lately(index, now);
-        let Port { spared, .. } = self.0.entry(index).or_default();
+        let lately = self.recent_frames(index, now);
+        let InterfaceBudget { spared, .. } = self.0.entry(index).or_default();
         // Two frames were reserved per address. The first frames of other groups take priority over our second ones.
         *spared = if lately == 0 { 0 } else { spared.saturating_sub(2 * count) };
         let room = if count > LIMIT { count } else { LIMIT.saturating_sub(lately + count + *spared / 2) };
@@ -138,28 +138,31 @@ mod tests {
 
     #[test]
     fn questions_leave_room_for_announcements() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
-        let mut asked = |need| std::iter::from_fn(|| pace.may(3, 4, need, now).then_some(())).count();
-        assert_eq!([Need::Low, Need::Normal, Need::Normal].map(&mut asked), [LIMIT - 4 - BETTER, BETTER, 0]);
-        assert!(pace.may(4, 4, Need::Low, now), "another port");
+        let (mut pace, now) = (ArpRateLimiter::default(), Instant::now());
+        let mut asked = |need| std::iter::from_fn(|| pace.admit(3, 4, need, now).then_some(())).count();
+        assert_eq!(
+            [ProbePriority::Low, ProbePriority::Normal, ProbePriority::Normal].map(&mut asked),
+            [LIMIT - 4 - BETTER, BETTER, 0]
+        );
+        assert!(pace.admit(4, 4, ProbePriority::Low, now), "another port");
         assert_eq!(pace.announcements(3, &addresses(2), now).len(), 4);
-        assert!(!pace.may(3, 0, Need::Normal, now) && pace.may(3, 0, Need::Must, now));
-        assert!(pace.may(3, 0, Need::Normal, now + SECOND));
+        assert!(!pace.admit(3, 0, ProbePriority::Normal, now) && pace.admit(3, 0, ProbePriority::Must, now));
+        assert!(pace.admit(3, 0, ProbePriority::Normal, now + SECOND));
     }
 
     #[test]
     fn each_address_is_announced_at_once_and_in_its_other_form_when_there_is_room() {
         let now = Instant::now();
         for (count, frames) in [(1, 2), (7, 14), (9, 14), (14, 14), (15, 30)] {
-            let all = Pace::default().announcements(3, &addresses(count), now);
+            let all = ArpRateLimiter::default().announcements(3, &addresses(count), now);
             assert_eq!(all.len(), frames, "{count} addresses");
-            assert!(all[..usize::from(count)].iter().all(|(_, form)| *form == Form::Request));
-            assert!(all[usize::from(count)..].iter().all(|(_, form)| *form == Form::Reply));
+            assert!(all[..usize::from(count)].iter().all(|(_, form)| *form == ArpKind::Request));
+            assert!(all[usize::from(count)..].iter().all(|(_, form)| *form == ArpKind::Reply));
         }
-        let mut pace = Pace::default();
+        let mut pace = ArpRateLimiter::default();
         pace.note(3, LIMIT, now);
-        assert_eq!(pace.announcements(3, &[([10, 9, 0, 1].into(), 1)], now), [([10, 9, 0, 1].into(), Form::Reply)]);
+        assert_eq!(pace.announcements(3, &[([10, 9, 0, 1].into(), 1)], now), [([10, 9, 0, 1].into(), ArpKind::Reply)]);
         let six: IpAddr = "fd09::1".parse().unwrap();
-        assert_eq!(pace.announcements(3, &[(six, 0)], now), [(six, Form::Request)], "no ARP");
+        assert_eq!(pace.announcements(3, &[(six, 0)], now), [(six, ArpKind::Request)], "no ARP");
     }
 }

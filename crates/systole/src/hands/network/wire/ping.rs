@@ -1,17 +1,17 @@
 //! Pings a host from a chosen local address.
 
-use crate::hands::network::sockets::Arrivals;
+use crate::hands::network::sockets::ReadReadiness;
 use std::net::Ipv4Addr;
 use std::time::Duration;
-use systole_sys::icmp::Echo;
+use systole_sys::icmp::EchoSocket;
 
 const TRIES: u16 = 3;
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Whether `host` answers one of three pings from the address `from`.
 pub async fn answers(host: Ipv4Addr, from: Ipv4Addr) -> std::io::Result<bool> {
-    let mut echo = Echo::open_at((std::process::id() & 0xffff) as u16, from)?;
-    let arrivals = Arrivals::at(&echo)?;
+    let mut echo = EchoSocket::open_at((std::process::id() & 0xffff) as u16, from)?;
+    let arrivals = ReadReadiness::at(&echo)?;
     for sequence in 0..TRIES {
         // A missing route counts as a missing answer.
         let _ = echo.send(host, sequence, b"systole");

@@ -7,17 +7,17 @@ fn death(node: &str) -> Event {
     Event::PeerDead { node: name(node), silent_ms: 3000 }
 }
 
-fn alive(status: &mut Status) {
+fn alive(status: &mut ClusterStatus) {
     status.nodes.iter_mut().for_each(|node| node.state = NodeState::Active);
 }
 
-fn returns(node: &Node, other: &str) {
+fn returns(node: &NotifyFixture, other: &str) {
     node.stands(alive);
     node.told(Event::PeerState { node: name(other), state: NodeState::Active });
 }
 
 /// Uses up the node's hourly limit for the group shop.
-async fn tired_of_the_shop(node: &mut Node) {
+async fn exhaust_rate_limit(node: &mut NotifyFixture) {
     for _ in 0..4 {
         node.told(group(GroupChange::Acquired, ""));
         sleep(MINUTE).await;
@@ -28,12 +28,12 @@ async fn tired_of_the_shop(node: &mut Node) {
 #[tokio::test(start_paused = true)]
 async fn a_split_brain_is_told_whatever_was_told_of_its_group_by_either_node() {
     let (mut alpha, mut beta) = (node("alpha"), node("beta"));
-    tired_of_the_shop(&mut alpha).await;
+    exhaust_rate_limit(&mut alpha).await;
     pass(MINUTE, &mut alpha, &mut beta).await;
     // Only the node that yields sees the split brain. The peer reports a different event of the group.
     alpha.stands(|status| runs_on(status, "beta"));
     beta.stands(|status| runs_on(status, "beta"));
-    alpha.told(Event::BothHold { group: GroupId::of_key(KEY), key: KEY.into(), node: name("beta"), we_keep: false });
+    alpha.told(Event::SplitBrain { group: GroupId::of_key(KEY), key: KEY.into(), node: name("beta"), we_keep: false });
     beta.told(group(GroupChange::Acquired, ""));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(alpha.titles(), ["split brain: shop ran on both nodes; compare the data"]);
@@ -52,7 +52,7 @@ async fn a_node_that_comes_and_goes_is_few_notices_and_one_more_when_it_stays_aw
     }
     assert_eq!(alpha.titles().len(), 3);
     alpha.stands(dead);
-    alpha.notices.told(1, death("beta").into());
+    alpha.notices.add_event(1, death("beta").into());
     sleep(70 * SECOND).await;
     assert_eq!(alpha.titles(), ["beta is dead; shop runs on alpha"]);
     sleep(120 * MINUTE).await;
@@ -80,9 +80,9 @@ async fn details_of_an_earlier_event_make_no_second_notice_of_an_outage() {
     beta.told(silent("alpha", "eth0"));
     pass(MINUTE, &mut alpha, &mut beta).await;
     beta.told(Event::LinkUp { node: name("alpha"), link: LinkName("eth0".into()) });
-    beta.notices.told(0, Fact::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
+    beta.notices.add_event(0, ReportedEvent::Found(Finding::new(FindingKind::DiskSpace, "the disk is full")));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 2);
-    in_vain(MINUTE, &mut alpha, &mut beta).await;
+    fail_repeatedly(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!((alpha.titles().len(), beta.titles()), (1, vec![]));
 }

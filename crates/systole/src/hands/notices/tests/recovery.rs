@@ -1,8 +1,8 @@
 //! Tests notifications about recoveries.
 
 use super::*;
-use systole_core::Rule;
-use systole_core::readiness::{Check, Health, Safeguard};
+use systole_core::QuorumRule;
+use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
 
 #[tokio::test(start_paused = true)]
 async fn loss_and_return_of_the_witness_are_sent_once_each() {
@@ -10,17 +10,19 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
     let rule = |rule| Event::Rule { rule, why: "the witness pi".into() };
     let health = |result| {
         let (subject, reason) = ("the witness pi".into(), Some("it does not answer".into()));
-        Event::Safeguard { check: Check { safeguard: Safeguard::Quorum, subject, result, reason, age_ms: None } }
+        Event::Safeguard {
+            check: SafeguardCheck { safeguard: Safeguard::Quorum, subject, result, reason, age_ms: None },
+        }
     };
     for (event, expected) in [
-        (rule(Rule::Majority), None),
+        (rule(QuorumRule::Majority), None),
         (
-            health(Health::Failed),
+            health(SafeguardHealth::Failed),
             Some("failover is at risk, because the witness pi is not working: it does not answer"),
         ),
-        (rule(Rule::Pair), None),
-        (rule(Rule::Majority), None),
-        (health(Health::Healthy), Some("the witness pi works again")),
+        (rule(QuorumRule::Pair), None),
+        (rule(QuorumRule::Majority), None),
+        (health(SafeguardHealth::Healthy), Some("the witness pi works again")),
     ] {
         alpha.told(event.clone());
         beta.told(event);
@@ -28,7 +30,7 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
         assert_eq!([alpha.titles(), beta.titles()].concat(), expected.as_slice());
     }
     // A node reports a failure that only it sees.
-    beta.told(health(Health::Failed));
+    beta.told(health(SafeguardHealth::Failed));
     pass(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
 }
@@ -37,9 +39,9 @@ async fn loss_and_return_of_the_witness_are_sent_once_each() {
 async fn finding_links_to_troubleshooting_by_kind_and_its_resolution_does_not() {
     let mut alpha = node("alpha");
     let finding = Finding { group: Some(KEY.into()), ..Finding::new(FindingKind::Replica.of(KEY), "any wording") };
-    alpha.notices.told(0, Fact::Found(finding.clone()));
+    alpha.notices.add_event(0, ReportedEvent::Found(finding.clone()));
     assert_eq!(links(&alpha.heard.recv().await.unwrap()), ["a-replica-is-not-in-sync"]);
-    alpha.notices.told(1, Fact::Mended(finding));
+    alpha.notices.add_event(1, ReportedEvent::Resolved(finding));
     let notice = alpha.heard.recv().await.unwrap();
     assert_eq!(notice.title, "alpha: Resolved: replica (shop)");
     assert!(links(&notice).is_empty(), "{}", notice.text);
@@ -49,8 +51,8 @@ async fn finding_links_to_troubleshooting_by_kind_and_its_resolution_does_not() 
 async fn a_failover_says_how_long_the_outage_was() {
     let mut alpha = node("alpha");
     alpha.stands(dead);
-    alpha.notices.told(50_000, Event::PeerDead { node: name("beta"), silent_ms: 600 }.into());
-    alpha.notices.told(52_000, group(GroupChange::Acquired, "beta is dead").into());
+    alpha.notices.add_event(50_000, Event::PeerDead { node: name("beta"), silent_ms: 600 }.into());
+    alpha.notices.add_event(52_000, group(GroupChange::Acquired, "beta is dead").into());
     let text = alpha.heard.recv().await.unwrap().text;
     assert!(text.contains("Outage: up to 2.6 s, from the last heartbeat of beta"), "{text}");
 }

@@ -1,7 +1,7 @@
 //! Tests titles with many groups, just after start-up, and in a split brain.
 
 use super::*;
-use systole_core::status::Period;
+use systole_core::status::UptimePeriod;
 
 #[tokio::test(start_paused = true)]
 async fn a_takeover_of_fifty_groups_keeps_its_cause_and_its_count() {
@@ -25,7 +25,7 @@ async fn a_node_that_has_just_started_tells_at_once_of_an_outage_that_it_saw_beg
     alpha.stands(|status| {
         fails(status);
         status.uptime_ms = 60_000;
-        status.groups[0].period = Some(Period { on: None, for_ms: 3000, exact: true });
+        status.groups[0].period = Some(UptimePeriod { on: None, for_ms: 3000, exact: true });
     });
     alpha.told(group(GroupChange::Failed, "apache2: start failed"));
     sleep(4 * SECOND).await;
@@ -37,7 +37,7 @@ async fn a_dead_node_whose_address_answers_is_urgent() {
     let mut alpha = node("alpha");
     alpha.stands(dead);
     alpha.told(Event::PeerDead { node: name("beta"), silent_ms: 3000 });
-    alpha.told(Event::AlsoAnswers { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
+    alpha.told(Event::AddressConflict { address: "192.168.1.236".into(), by: "02:00:00:00:00:01".into(), over: false });
     let notice = alpha.heard.recv().await.unwrap();
     assert_eq!((notice.title.as_str(), notice.urgent), ("address conflict: two hosts answer for 192.168.1.236", true));
 }
@@ -53,7 +53,7 @@ async fn a_trouble_that_is_over_is_not_the_subject() {
         (vec![left, Event::PeerState { node: name("beta"), state: back }], "beta is back"),
     ] {
         let mut alpha = node("alpha");
-        (0..).zip(events).for_each(|(at_ms, event)| alpha.notices.told(at_ms, event.into()));
+        (0..).zip(events).for_each(|(at_ms, event)| alpha.notices.add_event(at_ms, event.into()));
         let told = alpha.heard.recv().await.unwrap().title;
         assert!(told.starts_with(title), "{told}");
     }

@@ -1,20 +1,20 @@
 //! Tests delivery to receivers that work, reject, redirect or hang.
 
 use super::*;
-use crate::hands::notices::deliver::Pace;
+use crate::hands::notices::deliver::DeliveryTiming;
 use crate::hands::testing::{LONG, configuration, write_script};
-use systole_config::Hook;
+use systole_config::Webhook;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 /// One request.
 #[derive(Default)]
-pub struct Call {
+pub struct WebhookCall {
     pub head: String,
     pub body: String,
 }
 
-impl Call {
+impl WebhookCall {
     pub fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
@@ -22,14 +22,14 @@ impl Call {
 
 /// Starts a webhook on loopback. `answer` returns the response after the HTTP version, or `None` to hang.
 pub async fn server(
-    mut answer: impl FnMut(&Call) -> Option<&'static str> + Send + 'static,
-) -> (Hook, UnboundedReceiver<Call>) {
+    mut answer: impl FnMut(&WebhookCall) -> Option<&'static str> + Send + 'static,
+) -> (Webhook, UnboundedReceiver<WebhookCall>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let hook = Hook::parse(&format!("http://{}/the-secret", listener.local_addr().unwrap())).unwrap();
+    let hook = Webhook::parse(&format!("http://{}/the-secret", listener.local_addr().unwrap())).unwrap();
     let (sender, calls) = unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut call) = (BufReader::new(stream), Call::default());
+            let (mut stream, mut call) = (BufReader::new(stream), WebhookCall::default());
             while stream.read_line(&mut call.head).await.unwrap() > 2 {}
             let length = call.header("Content-Length").map_or(0, |length| length.parse().unwrap());
             (&mut stream).take(length).read_to_string(&mut call.body).await.unwrap();
@@ -43,33 +43,37 @@ pub async fn server(
 }
 
 /// Returns a webhook receiver that gives these responses in turn.
-async fn answering(answers: &'static [&'static str]) -> (Way, UnboundedReceiver<Call>) {
+async fn answering(answers: &'static [&'static str]) -> (Recipient, UnboundedReceiver<WebhookCall>) {
     let mut answers = answers.iter().copied();
     let (hook, calls) = server(move |_| answers.next()).await;
-    (Way::Hook { hook, curl: Curl::default(), twins: 0 }, calls)
+    (Recipient::Hook { hook, curl: Curl::default(), twins: 0 }, calls)
 }
 
-fn notice(title: &str) -> Arc<Notice> {
-    Arc::new(Notice { title: title.into(), text: format!("{title}\n"), ..compose::trial(&words("alpha"), 0) })
+fn notice(title: &str) -> Arc<Notification> {
+    Arc::new(Notification {
+        title: title.into(),
+        text: format!("{title}\n"),
+        ..compose::test_notification(&words("alpha"), 0)
+    })
 }
 
 /// Starts a delivery task. Returns its queue, its reports and its shutdown switch.
-fn served(way: Way) -> (Sender<Arc<Notice>>, UnboundedReceiver<Report>, watch::Sender<bool>) {
+fn served(way: Recipient) -> (Sender<Arc<Notification>>, UnboundedReceiver<TaskReport>, watch::Sender<bool>) {
     let (queue, notices) = channel(QUEUE);
     let (reports, told) = unbounded_channel();
     let (end, ending) = watch::channel(false);
-    let others = Others { nodes: Vec::new(), to_heart: unbounded_channel().0 };
+    let others = PeerSender { nodes: Vec::new(), to_heart: unbounded_channel().0 };
     const SOON: Duration = Duration::from_millis(10);
-    let pace = Pace { tries: &[SOON, SOON], first: LONG, look: LONG, again: SOON };
-    let around = Around { words: Arc::new(words("alpha")), reports, others, ending, pace };
+    let pace = DeliveryTiming { tries: &[SOON, SOON], first: LONG, look: LONG, again: SOON };
+    let around = DeliveryContext { words: Arc::new(words("alpha")), reports, others, ending, pace };
     tokio::spawn(way.serve(notices, around));
     (queue, told, end)
 }
 
-async fn reported(reports: &mut UnboundedReceiver<Report>) -> String {
+async fn reported(reports: &mut UnboundedReceiver<TaskReport>) -> String {
     match tokio::time::timeout(LONG, reports.recv()).await.unwrap().unwrap() {
-        Report::Note { text, .. } | Report::Found(Finding { text, .. }) => text,
-        Report::Mended(about) => format!("resolved: {about}"),
+        TaskReport::Log { text, .. } | TaskReport::Found(Finding { text, .. }) => text,
+        TaskReport::Resolved(about) => format!("resolved: {about}"),
         other => panic!("{other:?}"),
     }
 }
@@ -84,7 +88,7 @@ async fn a_web_hook_that_refuses_is_called_again_and_one_that_hangs_delays_nobod
     waits.send(notice(title)).await.unwrap();
     queue.send(notice(title)).await.unwrap();
     for _ in 0..2 {
-        let Call { head, body } = tokio::time::timeout(LONG, got.recv()).await.unwrap().unwrap();
+        let WebhookCall { head, body } = tokio::time::timeout(LONG, got.recv()).await.unwrap().unwrap();
         assert!(head.starts_with("POST /the-secret ") && head.contains("application/json"), "{head}");
         assert_eq!(serde_json::from_str::<serde_json::Value>(&body).unwrap()["title"], title);
     }
@@ -121,19 +125,19 @@ async fn a_web_hook_that_has_moved_is_named_and_what_it_missed_arrives_when_it_a
 #[tokio::test]
 async fn a_probe_asks_the_server_and_leaves_the_hook_alone() {
     let (hook, mut calls) = server(|_| Some("404 Not Found")).await;
-    assert_eq!(Curl::default().look(&hook).await, Ok(()));
+    assert_eq!(Curl::default().probe(&hook).await, Ok(()));
     assert!(calls.recv().await.unwrap().head.starts_with("HEAD / HTTP"));
     let deaf = tokio::net::TcpSocket::new_v4().unwrap();
     deaf.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let hook = Hook { server: format!("http://{}", deaf.local_addr().unwrap()), ..hook };
-    let why = Curl::default().look(&hook).await.unwrap_err().to_string();
+    let hook = Webhook { server: format!("http://{}", deaf.local_addr().unwrap()), ..hook };
+    let why = Curl::default().probe(&hook).await.unwrap_err().to_string();
     assert!(why.contains("onnect") && !why.contains("the-secret"), "{why}");
 }
 
 #[test]
 fn two_hooks_on_one_server_are_told_apart() {
-    let notify = ["http://chat/a", "http://chat/b"].map(|url| To::Hook(Hook::parse(url).unwrap())).into();
-    let ways = Ways::new(&Configuration { notify, ..configuration(vec![]) }, &Mailer::default());
+    let notify = ["http://chat/a", "http://chat/b"].map(|url| To::Hook(Webhook::parse(url).unwrap())).into();
+    let ways = Recipients::new(&Configuration { notify, ..configuration(vec![]) }, &Mailer::default());
     assert_eq!([0, 1].map(|at| ways.all[at].to_string()), ["http://chat", "http://chat (hook 2 there)"]);
 }
 
@@ -146,7 +150,7 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
     let configuration = Configuration { directory: dir.path().into(), notify: receivers, ..configuration(vec![]) };
     // Nobody listens on port 1, and no such program is there.
     let mailer = Mailer { sendmail: "/nonexistent".into(), smtp: ("127.0.0.1".into(), 1) };
-    let ways = Ways::new(&configuration, &mailer);
+    let ways = Recipients::new(&configuration, &mailer);
     let all = ways.test().await;
     assert_eq!(all.len(), 2, "{all:?}");
     assert!(
@@ -159,10 +163,10 @@ async fn a_script_is_told_and_what_cannot_be_told_is_given_up_in_the_log() {
 
     // Shutdown makes one attempt and logs the loss without waiting for retries.
     let (reports, mut log) = unbounded_channel();
-    let others = Others { nodes: Vec::new(), to_heart: unbounded_channel().0 };
-    let found = watch::Sender::new(Picture::default()).subscribe();
-    let mut notices = Notices::start(ways, Reach { asker: channel(1).0, found, others, reports });
-    notices.told(0, Event::PeerDead { node: name("beta"), silent_ms: 1 }.into());
+    let others = PeerSender { nodes: Vec::new(), to_heart: unbounded_channel().0 };
+    let found = watch::Sender::new(OpenFindings::default()).subscribe();
+    let mut notices = Notifications::start(ways, NotifyChannels { asker: channel(1).0, found, others, reports });
+    notices.add_event(0, Event::PeerDead { node: name("beta"), silent_ms: 1 }.into());
     notices.close(LONG).await;
     let text = reported(&mut log).await;
     assert!(text.contains("beta is dead") && text.contains("giving up"), "{text}");

@@ -2,11 +2,11 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use crate::bridge::Begin;
-use crate::hands::network::testing::Far;
-use crate::hands::testing::{LONG, VirtualTime, address, cable, configuration, in_private_network, ip};
+use crate::bridge::StartupMessage;
+use crate::hands::network::testing::FarHost;
+use crate::hands::testing::{LONG, VirtualTime, address, configuration, in_private_network, ip, veth_pair};
 use std::path::Path;
-use systole_core::readiness::Health;
+use systole_core::readiness::SafeguardHealth;
 use tokio::sync::mpsc::{UnboundedReceiver, channel, unbounded_channel};
 
 const SERVICE: &str = "10.9.0.50/24/left";
@@ -15,21 +15,23 @@ const LOST: &str = "alpha can no longer probe 10.9.0.50 on beta: alpha has lost 
 
 /// The node alpha, as the standby of a group that runs on beta.
 struct ProbingStandby {
-    rounds: Rounds,
-    reports: UnboundedReceiver<Report>,
+    rounds: ProbeRounds,
+    reports: UnboundedReceiver<TaskReport>,
     finding: Option<String>,
 }
 
 impl ProbingStandby {
     fn start(state_dir: &Path) -> ProbingStandby {
         let configuration = configuration(vec![vec![address(SERVICE)]]);
-        let begin = Begin { configuration, state_dir: state_dir.to_owned(), ..crate::hands::tests::begin(state_dir) };
+        let begin =
+            StartupMessage { configuration, state_dir: state_dir.to_owned(), ..crate::hands::tests::begin(state_dir) };
         let (sender, reports) = unbounded_channel();
-        let readiness = Readiness::open(&begin, Others::of(&begin.configuration.core, unbounded_channel().0), sender);
+        let readiness =
+            Readiness::open(&begin, PeerSender::of(&begin.configuration.core, unbounded_channel().0), sender);
         for address in readiness.evidence.lock().addresses.values_mut() {
             address.follow(Some((&NodeName::new("beta").unwrap(), LONG)));
         }
-        let rounds = Rounds::new(readiness, &begin.configuration, Vec::new(), channel(1).0);
+        let rounds = ProbeRounds::new(readiness, &begin.configuration, Vec::new(), channel(1).0);
         ProbingStandby { rounds, reports, finding: None }
     }
 
@@ -42,8 +44,8 @@ impl ProbingStandby {
         }
         while let Ok(report) = self.reports.try_recv() {
             match report {
-                Report::Found(finding) if !finding.remark => self.finding = Some(finding.text),
-                Report::Mended(_) => self.finding = None,
+                TaskReport::Found(finding) if !finding.remark => self.finding = Some(finding.text),
+                TaskReport::Resolved(_) => self.finding = None,
                 _ => {}
             }
         }
@@ -54,11 +56,11 @@ impl ProbingStandby {
     fn learn_from_peer(&self) {
         let readiness = &self.rounds.readiness;
         for address in readiness.evidence.lock().addresses.values_mut() {
-            address.proven.learn(&vec![(Target::Address, Response::Open)], &readiness.me);
+            address.proven.learn(&vec![(ServiceTarget::Address, ServiceResponse::Open)], &readiness.me);
         }
     }
 
-    fn health(&self) -> Option<Health> {
+    fn health(&self) -> Option<SafeguardHealth> {
         self.rounds.readiness.checks().first().map(|check| check.result)
     }
 }
@@ -66,9 +68,9 @@ impl ProbingStandby {
 #[test]
 fn standby_reports_the_loss_of_its_own_address_until_it_is_back() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
-        let _active = Far::with(&["10.9.0.50/24"]);
+        let _active = FarHost::with(&["10.9.0.50/24"]);
         let state_dir = tempfile::tempdir().unwrap();
         let mut standby = ProbingStandby::start(state_dir.path());
         assert_eq!(standby.probe(1).await, None);
@@ -77,20 +79,20 @@ fn standby_reports_the_loss_of_its_own_address_until_it_is_back() {
         assert_eq!(standby.probe(service::MISSES - 1).await, None, "a network restart is tolerated");
         let finding = standby.probe(1).await.unwrap();
         assert!(finding.starts_with(LOST) && finding.ends_with("systole cleanup 10.9.0.50"), "{finding}");
-        assert_eq!(standby.health(), Some(Health::Unknown));
+        assert_eq!(standby.health(), Some(SafeguardHealth::Unknown));
 
         ip("addr add 10.9.0.1/24 dev left");
         assert_eq!(standby.probe(1).await, None);
-        assert_eq!(standby.health(), Some(Health::Healthy));
+        assert_eq!(standby.health(), Some(SafeguardHealth::Healthy));
     });
 }
 
 #[test]
 fn address_lost_in_a_reboot_is_reported_until_a_cleanup_names_the_group() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let _time = VirtualTime::start();
-        let _active = Far::with(&["10.9.0.50/24"]);
+        let _active = FarHost::with(&["10.9.0.50/24"]);
         let state_dir = tempfile::tempdir().unwrap();
         let mut before = ProbingStandby::start(state_dir.path());
         assert_eq!(before.probe(1).await, None);
@@ -109,7 +111,7 @@ fn address_lost_in_a_reboot_is_reported_until_a_cleanup_names_the_group() {
 #[test]
 fn standby_that_never_had_an_address_in_the_subnet_has_no_finding() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         ip(REMOVE_OWN_ADDRESS);
         let state_dir = tempfile::tempdir().unwrap();
         let mut standby = ProbingStandby::start(state_dir.path());

@@ -6,13 +6,13 @@ use tokio::net::{TcpListener, TcpSocket};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-fn page(listener: &TcpListener, expect: Option<Expect>) -> Question {
+fn page(listener: &TcpListener, expect: Option<ExpectedResponse>) -> ServiceHealthCheck {
     let at = listener.local_addr().unwrap();
-    let url = Url { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
-    Question::Page { url, expect }
+    let url = CheckUrl { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
+    ServiceHealthCheck::Page { url, expect }
 }
 
-async fn answered(with: &str, expect: Option<Expect>) -> Result<(), String> {
+async fn answered(with: &str, expect: Option<ExpectedResponse>) -> Result<(), String> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let page = page(&listener, expect);
     let serve = async {
@@ -24,8 +24,8 @@ async fn answered(with: &str, expect: Option<Expect>) -> Result<(), String> {
         }
         stream.write_all(with.as_bytes()).await.unwrap();
     };
-    let turn = Turn::default();
-    let (answer, ()) = tokio::join!(page.ask(LIMIT, &turn), serve);
+    let turn = ProcessLock::default();
+    let (answer, ()) = tokio::join!(page.run(LIMIT, &turn), serve);
     answer.map_err(|why| why.to_string().replace(&page.to_string(), "PAGE"))
 }
 
@@ -51,20 +51,23 @@ async fn an_ipv6_address_is_named_as_a_strict_server_wants_it() {
         stream.take(40).read_to_string(&mut text).await.unwrap();
         text
     };
-    let turn = Turn::default();
-    let (_, text) = tokio::join!(page.ask(LIMIT, &turn), asked);
+    let turn = ProcessLock::default();
+    let (_, text) = tokio::join!(page.run(LIMIT, &turn), asked);
     assert!(text.contains("\r\nHost: [::1]\r\n"), "{text}");
 }
 
 #[tokio::test]
 async fn what_is_expected_must_come() {
     let page = "HTTP/1.1 200 OK\r\n\r\n<h1>all is well</h1>";
-    assert_eq!(answered(page, Some(Expect::Status(200))).await, Ok(()));
-    assert_eq!(answered(page, Some(Expect::Status(204))).await, Err("PAGE answers 200 OK, expected 204".to_owned()));
-    assert_eq!(answered("HTTP/1.1 503 x\r\n", Some(Expect::Status(503))).await, Ok(()));
-    assert_eq!(answered(page, Some(Expect::Text("well".into()))).await, Ok(()));
+    assert_eq!(answered(page, Some(ExpectedResponse::Status(200))).await, Ok(()));
     assert_eq!(
-        answered(page, Some(Expect::Text("ill".into()))).await,
+        answered(page, Some(ExpectedResponse::Status(204))).await,
+        Err("PAGE answers 200 OK, expected 204".to_owned())
+    );
+    assert_eq!(answered("HTTP/1.1 503 x\r\n", Some(ExpectedResponse::Status(503))).await, Ok(()));
+    assert_eq!(answered(page, Some(ExpectedResponse::Text("well".into()))).await, Ok(()));
+    assert_eq!(
+        answered(page, Some(ExpectedResponse::Text("ill".into()))).await,
         Err("the response from PAGE does not contain \"ill\"".to_owned())
     );
 }
@@ -73,14 +76,14 @@ async fn what_is_expected_must_come() {
 async fn nobody_there_is_no_answer_and_an_open_port_is_one() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
-    let question = Question::Port { host: "127.0.0.1".into(), port };
-    let turn = Turn::default();
-    question.ask(LIMIT, &turn).await.unwrap();
+    let question = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port };
+    let turn = ProcessLock::default();
+    question.run(LIMIT, &turn).await.unwrap();
     // Reserve the port, so that no other test listens on it.
     let silent = TcpSocket::new_v4().unwrap();
     silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
-    let question = Question::Port { host: "127.0.0.1".into(), port: silent.local_addr().unwrap().port() };
-    assert!(question.ask(LIMIT, &turn).await.unwrap_err().to_string().contains("refused"));
+    let question = ServiceHealthCheck::Port { host: "127.0.0.1".into(), port: silent.local_addr().unwrap().port() };
+    assert!(question.run(LIMIT, &turn).await.unwrap_err().to_string().contains("refused"));
 }
 
 #[tokio::test]
@@ -88,15 +91,15 @@ async fn tls_is_told_from_anything_else() {
     for (first, wanted) in [(&[22_u8, 3, 3][..], true), (&[21, 3, 1], true), (b"HTTP", false)] {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let question = Question::Tls { url: Url { host: "127.0.0.1".into(), port, path: "/".into() } };
+        let question = ServiceHealthCheck::Tls { url: CheckUrl { host: "127.0.0.1".into(), port, path: "/".into() } };
         let serve = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut hello = [0; CLIENT_HELLO.len()];
             stream.read_exact(&mut hello).await.unwrap();
             stream.write_all(first).await.unwrap();
         };
-        let turn = Turn::default();
-        let (answer, ()) = tokio::join!(question.ask(LIMIT, &turn), serve);
+        let turn = ProcessLock::default();
+        let (answer, ()) = tokio::join!(question.run(LIMIT, &turn), serve);
         assert_eq!(answer.is_ok(), wanted, "{answer:?}");
     }
     // The length fields must match the size of the ClientHello.
@@ -106,14 +109,16 @@ async fn tls_is_told_from_anything_else() {
 
 #[tokio::test]
 async fn processes_and_programs() {
-    let turn = Turn::default();
-    let ask = async |question: Question| question.ask(LIMIT, &turn).await.map_err(|error| error.to_string());
+    let turn = ProcessLock::default();
+    let ask = async |question: ServiceHealthCheck| question.run(LIMIT, &turn).await.map_err(|error| error.to_string());
     let own = std::env::current_exe().unwrap().display().to_string();
-    assert_eq!(ask(Question::Process { name: own }).await, Ok(()));
-    let none = Question::Process { name: "/no/such/program".into() };
+    assert_eq!(ask(ServiceHealthCheck::Process { name: own }).await, Ok(()));
+    let none = ServiceHealthCheck::Process { name: "/no/such/program".into() };
     assert_eq!(ask(none).await, Err("the process /no/such/program is not running".to_owned()));
-    assert_eq!(ask(Question::Program { path: "/bin/true".into() }).await, Ok(()));
-    let failed = ask(Question::Program { path: "/bin/false".into() }).await.unwrap_err();
+    assert_eq!(ask(ServiceHealthCheck::Program { path: "/bin/true".into() }).await, Ok(()));
+    let failed = ask(ServiceHealthCheck::Program { path: "/bin/false".into() }).await.unwrap_err();
     assert!(failed.starts_with("/bin/false failed with "), "{failed}");
-    assert!(ask(Question::Program { path: "/no/such".into() }).await.unwrap_err().contains("cannot run /no/such"));
+    assert!(
+        ask(ServiceHealthCheck::Program { path: "/no/such".into() }).await.unwrap_err().contains("cannot run /no/such")
+    );
 }

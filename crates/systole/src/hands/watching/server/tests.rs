@@ -1,7 +1,7 @@
 //! Tests with web servers that are healthy, frozen, busy or absent.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
-use crate::hands::testing::{VirtualTime, cable, in_private_network, until};
+use crate::hands::testing::{VirtualTime, in_private_network, until, veth_pair};
 use rustix::process::{Pid, Signal, kill_process};
 use std::net::Ipv4Addr;
 use tokio::io::AsyncWriteExt;
@@ -11,7 +11,7 @@ const DEADLINE: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(60);
 
 async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
-    let question = Question::guessed(at, None);
+    let question = ServiceHealthCheck::guessed(at, None);
     let fault = fault(&question, at, DEADLINE, patience).await;
     let why = fault?.to_string().replace(&question.to_string(), "PAGE");
     // How many seconds have passed depends on the machine.
@@ -20,7 +20,7 @@ async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
 }
 
 #[tokio::test]
-async fn whatever_it_says_and_however_late_it_lives() {
+async fn any_response_passes_even_if_slow() {
     for answer in [&b"HTTP/1.1 503 Service Unavailable\r\n\r\n"[..], b"HTTP/1.0 500 x\r\n\r\n", b"\x15\x03", b""] {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let late = async {
@@ -43,7 +43,7 @@ async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
 }
 
 #[tokio::test]
-async fn where_nobody_listens_for_as_long_as_an_answer_may_take_none_lives() {
+async fn refused_connections_fail_after_the_timeout() {
     let _time = VirtualTime::start();
     // Reserve the port, so that no other test listens on it.
     let silent = TcpSocket::new_v4().unwrap();
@@ -55,10 +55,10 @@ async fn where_nobody_listens_for_as_long_as_an_answer_may_take_none_lives() {
 #[test]
 fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
         // A living server may get no processor for longer than the short deadline.
-        let question = Question::guessed(at, None);
+        let question = ServiceHealthCheck::guessed(at, None);
         let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
                       while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";
         let mut perl = tokio::process::Command::new("perl");
@@ -67,7 +67,7 @@ fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
         assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
         let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
         kill_process(pid, Signal::STOP).unwrap();
-        until("it is stopped", || crate::machine::running::stands_still(server.id().unwrap())).await;
+        until("it is stopped", || crate::machine::running::is_stopped(server.id().unwrap())).await;
         let time = VirtualTime::start();
         let why = ask(at, LONG).await;
         drop(time);

@@ -7,30 +7,34 @@ use systole_core::{Claim, ClaimState, Fitness, GroupId, NodeName, NodeState};
 fn beat(life: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
     let claim = Claim { group: GroupId(1), state, epoch: 1, fitness: Fitness::Fit, to: None };
     let beat = Beat { version: 1, configuration: 7, leaving, claims: vec![claim], ..Beat::default() };
-    let body =
-        Body::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat: Some(Arc::new(beat)) };
+    let body = MessageBody::Status {
+        state: NodeState::Active,
+        deadtime_ms: None,
+        flow_control: true,
+        beat: Some(Arc::new(beat)),
+    };
     said(life, number, body)
 }
 
-fn said(life: u64, number: u64, body: Body) -> Message {
+fn said(life: u64, number: u64, body: MessageBody) -> Message {
     let from = NodeName::new("alpha").unwrap();
     let (generation, sequence) = (Some(Generation(life)), Some(Sequence(number)));
     Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 
 /// Imitates the end of a loop iteration. Returns true if the goodbye is updated.
-fn is_left(words: &mut LastWords, newest: u64) -> bool {
+fn is_left(words: &mut GoodbyeTracker, newest: u64) -> bool {
     let stale = std::mem::take(&mut words.stale);
     if stale {
-        words.until = Sequence(newest + Cluster::LAST_WORDS_HOLD);
+        words.until = Sequence(newest + Cluster::CRASH_NOTICE_VALID_FOR);
     }
     stale
 }
 
 #[test]
-fn they_are_left_again_when_a_claim_changes_and_not_with_each_beat() {
+fn goodbye_is_updated_when_a_claim_changes() {
     use ClaimState::{Idle, Running};
-    let mut words = LastWords::default();
+    let mut words = GoodbyeTracker::default();
     let turns = [
         (beat(1, 1, Idle, false), true),
         (beat(1, 2, Idle, false), false),
@@ -40,7 +44,7 @@ fn they_are_left_again_when_a_claim_changes_and_not_with_each_beat() {
         (beat(2, 1, Running, true), true),
     ];
     for (number, (message, left)) in (1..).zip(turns) {
-        words.heard(&message);
+        words.observe_sent(&message);
         assert_eq!(is_left(&mut words, message.sequence.unwrap().0), left, "turn {number}");
     }
     words.renew();
@@ -48,15 +52,15 @@ fn they_are_left_again_when_a_claim_changes_and_not_with_each_beat() {
 }
 
 #[test]
-fn they_are_left_again_before_their_numbers_are_passed_also_by_questions() {
-    let mut words = LastWords::default();
-    words.heard(&beat(1, 100, ClaimState::Idle, false));
+fn goodbye_is_updated_before_its_sequence_numbers_are_reached() {
+    let mut words = GoodbyeTracker::default();
+    words.observe_sent(&beat(1, 100, ClaimState::Idle, false));
     assert!(is_left(&mut words, 100));
     let left = (101..=200).filter(|number| {
-        words.heard(&said(1, *number, Body::ReqNodes));
+        words.observe_sent(&said(1, *number, MessageBody::ReqNodes));
         is_left(&mut words, *number)
     });
     let left: Vec<u64> = left.collect();
-    assert_eq!(left.first(), Some(&(100 + Cluster::LAST_WORDS_HOLD)));
-    assert!(left.windows(2).all(|two| two[1] - two[0] == Cluster::LAST_WORDS_HOLD), "{left:?}");
+    assert_eq!(left.first(), Some(&(100 + Cluster::CRASH_NOTICE_VALID_FOR)));
+    assert!(left.windows(2).all(|two| two[1] - two[0] == Cluster::CRASH_NOTICE_VALID_FOR), "{left:?}");
 }

@@ -10,7 +10,7 @@ const WORKERS: [&str; 5] = [".service", ".target", ".socket", ".timer", ".path"]
 
 /// Returns whether the unit is a target or a `RemainAfterExit=` service that has no process and pulls in no unit that
 /// could have one.
-pub fn is(unit: &str, root: &Path) -> bool {
+pub fn has_no_process(unit: &str, root: &Path) -> bool {
     let directories: Vec<PathBuf> =
         UNIT_DIRECTORIES.iter().chain(&GENERATED).map(|path| root.join(path.trim_start_matches('/'))).collect();
     let file = directories.iter().map(|directory| directory.join(unit)).find(|file| file.exists());
@@ -66,8 +66,12 @@ mod tests {
             std::fs::write(path, text).unwrap();
         }
         let units = ["container", "base", "files", "web", "changed"].map(|name| format!("{name}.service"));
-        let empty: Vec<&str> =
-            units.iter().map(String::as_str).chain(["shop.target"]).filter(|unit| is(unit, root.path())).collect();
+        let empty: Vec<&str> = units
+            .iter()
+            .map(String::as_str)
+            .chain(["shop.target"])
+            .filter(|unit| has_no_process(unit, root.path()))
+            .collect();
         assert_eq!(empty, ["container.service", "changed.service", "shop.target"]);
     }
 }

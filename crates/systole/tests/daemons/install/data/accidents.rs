@@ -1,17 +1,17 @@
 //! Operator mistakes under real daemons. After each, every committed row must be available at the service address.
 
-use super::super::Room;
+use super::super::ManualLab;
 use super::recipes::{installed, set_up};
-use super::{Node, debian_version};
+use super::{PostgresNode, debian_version};
 
-fn with_daemons(story: impl FnOnce(Node<'_>, Node<'_>)) {
-    let room = Room::new();
+fn with_daemons(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
+    let room = ManualLab::new();
     let [alpha, beta] = installed(&room, debian_version());
     set_up(&room, [alpha, beta], false);
     story(alpha, beta);
 }
 
-impl Node<'_> {
+impl PostgresNode<'_> {
     /// Damages the data of this primary. The peer must take over with these rows, and this node must become its replica.
     #[track_caller]
     fn fails_over_after(self, damage: &str, cause: &str, rows: &str) {

@@ -7,22 +7,22 @@ mod setup;
 mod software;
 
 use super::super::{ALONE, Throwaway, plug};
-use super::{Node, create_clusters, debian_version};
-use systole_lab::{Lab, Stop};
+use super::{PostgresNode, create_clusters, debian_version};
+use systole_lab::{Lab, StopSignal};
 
 const SCRIPT: &str = include_str!("../../../../../../packaging/resource.d/postgresql-replica");
 
 /// Runs a test on two unconfigured clusters of that version.
-fn with_version(version: u32, story: impl FnOnce(Node<'_>, Node<'_>)) {
+fn with_version(version: u32, story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     let files = [
         ("/etc/systemd/system/postgresql@.service.d/test.conf", ALONE),
         ("/usr/lib/systole/resource.d/postgresql-replica", SCRIPT),
     ];
     let driver = crate::postgresql::driver();
     let machines = [(); 2].map(|()| Throwaway::boot(&files, &[("/usr/lib/systole/systole-replica", &driver)]));
-    let lab = Lab::new(&Stop::new().unwrap()).unwrap();
+    let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
     plug(&lab, &machines);
-    let [alpha, beta] = Node::both(&machines, version);
+    let [alpha, beta] = PostgresNode::both(&machines, version);
     for node in [alpha, beta] {
         node.sh("ip link set lo up; chmod +x /usr/lib/systole/resource.d/*");
         if version != debian_version() {
@@ -33,26 +33,26 @@ fn with_version(version: u32, story: impl FnOnce(Node<'_>, Node<'_>)) {
     story(alpha, beta);
 }
 
-fn with_clusters(story: impl FnOnce(Node<'_>, Node<'_>)) {
+fn with_clusters(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     with_version(debian_version(), story);
 }
 
 /// Runs a test on a pair that is in sync, with alpha as the primary.
-fn with_pair(story: impl FnOnce(Node<'_>, Node<'_>)) {
+fn with_pair(story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {
     with_clusters(|alpha, beta| {
         pair(alpha, beta);
         story(alpha, beta);
     });
 }
 
-fn pair(alpha: Node<'_>, beta: Node<'_>) {
+fn pair(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     alpha.sh("driver setup");
     beta.sh("driver setup; rm -r $DATA.aside-*");
     alpha.sh("driver start");
     alpha.synchronizes();
 }
 
-impl Node<'_> {
+impl PostgresNode<'_> {
     /// Adds lines after all includes, where they override Systole's, and reloads.
     fn configure(self, lines: &str) {
         self.sh(&format!("cat >>$ETC/postgresql.conf <<'END'\n{lines}\nEND\nkill -HUP $(postmaster)"));

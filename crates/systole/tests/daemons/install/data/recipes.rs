@@ -1,7 +1,7 @@
 //! Runs the commands of docs/postgresql.md under real daemons, and upgrades a pair that an earlier release set up.
 
-use super::super::{Block, Room, blocks};
-use super::{Node, create_clusters, debian_version};
+use super::super::{CodeBlock, ManualLab, blocks};
+use super::{PostgresNode, create_clusters, debian_version};
 use std::process::Command;
 
 const PAGE: &str = include_str!("../../../../../../docs/postgresql.md");
@@ -22,13 +22,13 @@ const OFFER_UPGRADE: &str = r#"package=postgresql-$V; mkdir -p repository tree/D
     echo 'deb [trusted=yes] file:/srv/repository ./' >/etc/apt/sources.list; apt-get update"#;
 
 /// Returns the commands below a heading, for that version of PostgreSQL.
-pub(super) fn recipe(heading: &str, version: u32) -> Vec<Block> {
+pub(super) fn recipe(heading: &str, version: u32) -> Vec<CodeBlock> {
     let (_, rest) = PAGE.split_once(&format!("# {heading}\n")).unwrap();
     blocks(&rest.split("\n##").next().unwrap().replace("15", &version.to_string()))
 }
 
-pub(super) fn installed(room: &Room, version: u32) -> [Node<'_>; 2] {
-    let nodes = Node::both(&room.machines, version);
+pub(super) fn installed(room: &ManualLab, version: u32) -> [PostgresNode<'_>; 2] {
+    let nodes = PostgresNode::both(&room.machines, version);
     for node in nodes {
         node.sh("dpkg -i systole.deb");
         if version != debian_version() {
@@ -40,7 +40,7 @@ pub(super) fn installed(room: &Room, version: u32) -> [Node<'_>; 2] {
 }
 
 /// Runs the setup steps. Unless `manual_timers` is set, the timeouts are relaxed for a busy test machine.
-pub(super) fn set_up(room: &Room, nodes: [Node<'_>; 2], manual_timers: bool) {
+pub(super) fn set_up(room: &ManualLab, nodes: [PostgresNode<'_>; 2], manual_timers: bool) {
     let steps = recipe("Set up", nodes[0].version);
     room.type_blocks(&steps[..1]);
     if !manual_timers {
@@ -51,13 +51,13 @@ pub(super) fn set_up(room: &Room, nodes: [Node<'_>; 2], manual_timers: bool) {
     room.type_blocks(&steps[2..]);
 }
 
-fn relax_timers(nodes: [Node<'_>; 2]) {
+fn relax_timers(nodes: [PostgresNode<'_>; 2]) {
     for node in nodes {
         node.sh(r"sed -i 's/^#@ profile default/keepalive 500ms\ndeadtime 8/' /etc/ha.d/ha.cf");
     }
 }
 
-impl Node<'_> {
+impl PostgresNode<'_> {
     /// Inserts a row through the service address as soon as possible, then checks the whole table.
     #[track_caller]
     pub(super) fn has_all(self, new: &str, all: &str) {
@@ -78,7 +78,7 @@ impl Node<'_> {
             node.until("systemctl is-active $UNIT", "");
             node.until("driver fit | tail -n 1", "complete");
         }
-        let is_in_sync = |node: Node<'_>| {
+        let is_in_sync = |node: PostgresNode<'_>| {
             let status: serde_json::Value =
                 serde_json::from_str(&node.attempt("systole status --json").1).unwrap_or_default();
             let copy = &status["groups"][0]["copy"];
@@ -87,7 +87,7 @@ impl Node<'_> {
                 && copy["agreed"] == true
                 && copy["right"].is_null()
         };
-        assert!(super::comes(|| is_in_sync(self) && is_in_sync(self.peer())), "{}", self.failure("in sync", ""));
+        assert!(super::eventually(|| is_in_sync(self) && is_in_sync(self.peer())), "{}", self.failure("in sync", ""));
     }
 
     #[track_caller]
@@ -98,7 +98,7 @@ impl Node<'_> {
 }
 
 fn basic_story(version: u32) {
-    let room = Room::new();
+    let room = ManualLab::new();
     let [alpha, beta] = installed(&room, version);
     set_up(&room, [alpha, beta], true);
     alpha.switches_over("two", "alpha one two");
@@ -129,7 +129,7 @@ fn the_newest_version_passes_the_basic_story() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipes_for_administration_work() {
-    let (version, room) = (debian_version(), Room::new());
+    let (version, room) = (debian_version(), ManualLab::new());
     let [alpha, beta] = installed(&room, version);
     set_up(&room, [alpha, beta], false);
     let follow = |heading| room.type_blocks(&recipe(heading, version));
@@ -190,7 +190,7 @@ fn the_recipes_for_administration_work() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_restore_works() {
-    let (version, room) = (debian_version(), Room::new());
+    let (version, room) = (debian_version(), ManualLab::new());
     let [alpha, beta] = installed(&room, version);
     set_up(&room, [alpha, beta], false);
     room.type_blocks(&recipe("Back up", version));
@@ -208,9 +208,9 @@ fn the_recipe_for_a_restore_works() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_major_upgrade_works() {
-    let (version, room) = (debian_version(), Room::new());
+    let (version, room) = (debian_version(), ManualLab::new());
     set_up(&room, installed(&room, version), false);
-    let [alpha, beta] = Node::both(&room.machines, 18);
+    let [alpha, beta] = PostgresNode::both(&room.machines, 18);
     for node in [alpha, beta] {
         node.install_from_conda();
         // Debian's own programs have this default compiled in.
@@ -231,7 +231,7 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     let object = format!("{SCRIPT_RELEASE}:packaging/resource.d/postgresql-replica");
     let script = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &object]).output().unwrap();
     assert!(script.status.success(), "{script:?}");
-    let (version, room) = (debian_version(), Room::new());
+    let (version, room) = (debian_version(), ManualLab::new());
     let [alpha, beta] = installed(&room, version);
     for machine in &room.machines {
         std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();

@@ -1,15 +1,15 @@
 //! The comparison of shapes finds each kind of incompatible change, and accepts the compatible ones.
 
-use super::{Sample, Shape};
+use super::{JsonSample, JsonShape};
 use serde_json::{Value, json};
 
-fn shape(value: Value) -> Shape {
-    Shape::of(&[Sample { value, part: "" }])
+fn shape(value: Value) -> JsonShape {
+    JsonShape::of(&[JsonSample { value, part: "" }])
 }
 
 /// Compares through the text form, as the scenarios do.
 fn breaks(recorded: Value, current: Value) -> Vec<String> {
-    Shape::parse(&shape(recorded).to_string()).breaks(&shape(current))
+    JsonShape::parse(&shape(recorded).to_string()).breaks(&shape(current))
 }
 
 #[test]
@@ -67,13 +67,13 @@ fn a_renamed_log_event_is_a_break() {
 
 #[test]
 fn a_partial_sample_says_nothing_about_other_paths() {
-    let part = Sample { value: json!({"a": {"b": 1}, "ab": 1}), part: "a" };
-    let other = Sample { value: json!({"c": true}), part: "c" };
-    assert_eq!(Shape::of(&[part, other]).to_string(), "a: object\na.b: integer\nc: boolean\n");
+    let part = JsonSample { value: json!({"a": {"b": 1}, "ab": 1}), part: "a" };
+    let other = JsonSample { value: json!({"c": true}), part: "c" };
+    assert_eq!(JsonShape::of(&[part, other]).to_string(), "a: object\na.b: integer\nc: boolean\n");
 }
 
 #[test]
 #[should_panic(expected = "unknown type")]
 fn a_malformed_line_is_refused() {
-    Shape::parse("a: strnig\n");
+    JsonShape::parse("a: strnig\n");
 }

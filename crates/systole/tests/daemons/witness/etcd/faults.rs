@@ -1,16 +1,16 @@
 //! One real member of etcd whose credentials, disk or content go wrong.
 
-use crate::pair::{Member, Pair};
+use crate::pair::{TestNode, TestPair};
 use crate::witness::readiness::wait_until_verified;
 use crate::witness::{PATIENT_TIMES, STORE_TIMES, THIRD, says, shows, split, three};
-use systole_lab::{Process, require_program};
+use systole_lab::{LabProcess, require_program};
 
 const TEST: &[&str] = &["witness", "test"];
 const WORKS: &str = "answers in";
 const ETCDCTL: &str = "ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 --dial-timeout 30s --command-timeout 30s";
 
 /// Nodes use `scheme`, and etcdctl a plain port on loopback. The data is in memory, where a busy disk does not slow it down.
-fn start(pair: &Pair, pi: &Member, scheme: &str, options: &str) -> Process {
+fn start(pair: &TestPair, pi: &TestNode, scheme: &str, options: &str) -> LabProcess {
     ["etcd", "etcdctl", "curl"].into_iter().for_each(require_program);
     let url = format!("{scheme}://{THIRD}:2379");
     let line = format!(
@@ -22,19 +22,19 @@ fn start(pair: &Pair, pi: &Member, scheme: &str, options: &str) -> Process {
     etcd
 }
 
-pub fn with_etcd(times: &str, options: &str) -> (Pair, Member, Process) {
+pub fn with_etcd(times: &str, options: &str) -> (TestPair, TestNode, LabProcess) {
     let (pair, pi) = three(times, &format!("#@ witness etcd:http://{THIRD}/ha"));
     let etcd = start(&pair, &pi, "http", options);
     (pair, pi, etcd)
 }
 
 #[track_caller]
-fn etcdctl(pi: &Member, words: &str) -> String {
+fn etcdctl(pi: &TestNode, words: &str) -> String {
     pi.sh(&format!("{ETCDCTL} --user root:root {words}"))
 }
 
 /// The nodes log in as ha.
-fn enable_logins(pair: &Pair, pi: &Member) {
+fn enable_logins(pair: &TestPair, pi: &TestNode) {
     for words in super::ENABLE_LOGINS {
         etcdctl(pi, words);
     }
@@ -177,7 +177,7 @@ fn an_etcd_with_a_member_on_each_node_needs_its_third_member() {
 fn a_member_that_was_reinstalled_as_a_cluster_of_its_own_is_skipped() {
     let (mut pair, pi, _etcd) = with_etcd(STORE_TIMES, "");
     pair.edit(|text| text.replace(THIRD, &format!("{THIRD}:1000,{THIRD}:2000,{THIRD}")));
-    let first = crate::http::Server::start(pi.node.pid().unwrap(), 1000, |request| request.forward(2379));
+    let first = crate::http::MockHttpServer::start(pi.node.pid().unwrap(), 1000, |request| request.forward(2379));
     pair.up();
     wait_until_verified(&pair);
     let line = format!(

@@ -1,7 +1,7 @@
 //! Tests of units without a main process: umbrella services, targets, containers and socket-activated services. They
 //! share one systemd.
 use super::*;
-use crate::hands::services::What;
+use crate::hands::services::ServiceActivity;
 use std::sync::Mutex;
 use tokio::task::JoinHandle;
 
@@ -49,43 +49,47 @@ const UNITS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-struct Bed {
+struct SystemdFixture {
     systemd: Throwaway,
-    bus: Bus,
+    bus: SystemdBus,
 }
 
 /// A unit that is being watched, and the states that were reported of it.
-struct Watched {
-    told: Arc<Mutex<Vec<Option<What>>>>,
+struct MonitoredUnit {
+    told: Arc<Mutex<Vec<Option<ServiceActivity>>>>,
     end: JoinHandle<String>,
 }
 
-impl Watched {
+impl MonitoredUnit {
     async fn end(self) -> String {
         end_of(self.end).await
     }
 
-    async fn is_told(&self, wanted: Option<What>) {
+    async fn is_told(&self, wanted: Option<ServiceActivity>) {
         until(&format!("{wanted:?} is reported"), || self.told.lock().unwrap().last() == Some(&wanted)).await;
         assert!(!self.end.is_finished());
     }
 }
 
-impl Bed {
-    fn unit(&self, name: &str) -> Unit {
-        Unit::new(name, self.bus.clone())
+impl SystemdFixture {
+    fn unit(&self, name: &str) -> SystemdUnit {
+        SystemdUnit::new(name, self.bus.clone())
     }
 
     async fn start(&self, name: &str) -> Result<(), String> {
-        self.unit(name).act(Action::Start, &Limits::default()).await.map(drop).map_err(|failure| failure.why)
+        self.unit(name)
+            .act(AgentAction::Start, &ActionTimeouts::default())
+            .await
+            .map(drop)
+            .map_err(|failure| failure.why)
     }
 
     async fn stop(&self, name: &str) {
-        self.unit(name).act(Action::Stop, &Limits::default()).await.unwrap();
+        self.unit(name).act(AgentAction::Stop, &ActionTimeouts::default()).await.unwrap();
     }
 
-    async fn state(&self, name: &str) -> State {
-        self.unit(name).status(&Limits::default()).await
+    async fn state(&self, name: &str) -> AgentStatus {
+        self.unit(name).status(&ActionTimeouts::default()).await
     }
 
     fn ctl(&self, words: &str) {
@@ -94,20 +98,20 @@ impl Bed {
     }
 
     /// Starts monitoring a unit, and returns after the first report.
-    async fn watch(&self, unit: Arc<Unit>, patience: Duration) -> Watched {
+    async fn watch(&self, unit: Arc<SystemdUnit>, patience: Duration) -> MonitoredUnit {
         let told = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&told);
         let end = tokio::spawn(async move {
             let tell = move |what| noted.lock().unwrap().push(what);
-            unit.ended(patience, &tell).await
+            unit.wait_for_exit(patience, &tell).await
         });
-        let watched = Watched { told, end };
+        let watched = MonitoredUnit { told, end };
         until("the watch begins", || !watched.told.lock().unwrap().is_empty() || watched.end.is_finished()).await;
         watched
     }
 
-    async fn watch_long(&self, name: &str) -> Watched {
-        self.watch(Arc::new(self.unit(name)), Limits::default().monitor).await
+    async fn watch_long(&self, name: &str) -> MonitoredUnit {
+        self.watch(Arc::new(self.unit(name)), ActionTimeouts::default().monitor).await
     }
 }
 
@@ -118,7 +122,7 @@ async fn a_unit_without_a_process_is_judged_by_those_that_do_its_work() {
         .map(|(name, head, rest)| (*name, format!("[Unit]\nDefaultDependencies=no\n{head}\n{rest}")))
         .collect();
     let systemd = boot(&files.iter().map(|(name, text)| (*name, text.as_str())).collect::<Vec<_>>());
-    let bed = &Bed { bus: bus(&systemd), systemd };
+    let bed = &SystemdFixture { bus: bus(&systemd), systemd };
     bed.ctl("systemctl enable idle.socket");
     // The cases mostly wait, so run them concurrently.
     tokio::join!(
@@ -131,27 +135,27 @@ async fn a_unit_without_a_process_is_judged_by_those_that_do_its_work() {
     );
 }
 
-async fn an_umbrella(bed: &Bed) {
-    assert_eq!(bed.state("base").await, State::Stopped);
+async fn an_umbrella(bed: &SystemdFixture) {
+    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
     bed.start("base").await.unwrap();
-    assert_eq!(bed.state("base").await, State::Running);
+    assert_eq!(bed.state("base").await, AgentStatus::Running);
     let watched = bed.watch_long("base").await;
     bed.ctl("systemctl restart base");
-    assert_eq!(bed.state("base").await, State::Running);
+    assert_eq!(bed.state("base").await, AgentStatus::Running);
     assert!(!watched.end.is_finished(), "a restart by hand is no failure");
     bed.ctl("systemctl kill -sKILL --kill-who=main base@one");
     assert_eq!(
         watched.end().await,
         "base@one.service exited with result 'signal' (see: systemctl status base@one.service)"
     );
-    assert_eq!(bed.state("base").await, State::Stopped);
+    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
     bed.start("base").await.unwrap();
-    assert_eq!(bed.state("base").await, State::Running);
+    assert_eq!(bed.state("base").await, AgentStatus::Running);
     // systemd calls the umbrella stopped a second before its server is.
     bed.stop("base").await;
-    assert_eq!(bed.state("base@one").await, State::Stopped);
-    assert_eq!(bed.state("base").await, State::Stopped);
-    assert_eq!(bed.state("helper").await, State::Running, "who made them has not bound it to the umbrella");
+    assert_eq!(bed.state("base@one").await, AgentStatus::Stopped);
+    assert_eq!(bed.state("base").await, AgentStatus::Stopped);
+    assert_eq!(bed.state("helper").await, AgentStatus::Running, "who made them has not bound it to the umbrella");
 
     let why = bed.start("bad").await.unwrap_err();
     let wanted = "start of bad.service left nothing running: bad@one.service exited with result 'protocol' \
@@ -160,12 +164,12 @@ async fn an_umbrella(bed: &Bed) {
 }
 
 /// An instance that never runs on this node, such as an obsolete VPN tunnel, does not fail the whole unit.
-async fn one_of_two(bed: &Bed) {
+async fn one_of_two(bed: &SystemdFixture) {
     bed.start("two").await.unwrap();
     let degraded = "two@bad.service is failed".to_owned();
-    assert_eq!(bed.state("two").await, State::Degraded(degraded.clone()));
+    assert_eq!(bed.state("two").await, AgentStatus::Degraded(degraded.clone()));
     let watched = bed.watch_long("two").await;
-    watched.is_told(Some(What::Degraded(degraded))).await;
+    watched.is_told(Some(ServiceActivity::Degraded(degraded))).await;
     bed.ctl("systemctl kill -sKILL two@good");
     assert_eq!(
         watched.end().await,
@@ -173,27 +177,27 @@ async fn one_of_two(bed: &Bed) {
     );
 }
 
-async fn a_target(bed: &Bed) {
+async fn a_target(bed: &SystemdFixture) {
     bed.start("machine.target").await.unwrap();
     bed.start("shop.target").await.unwrap();
     for part in ["shop-web", "shared"] {
         bed.start("shop.target").await.unwrap();
-        assert_eq!(bed.state("shop.target").await, State::Running);
+        assert_eq!(bed.state("shop.target").await, AgentStatus::Running);
         let watched = bed.watch_long("shop.target").await;
         bed.ctl(&format!("systemctl kill -sKILL {part}"));
         assert!(watched.end().await.starts_with(&format!("{part}.service exited with result 'signal'")));
     }
     bed.start("shop.target").await.unwrap();
     bed.stop("shop.target").await;
-    assert_eq!(bed.state("shop-web").await, State::Stopped);
-    assert_eq!(bed.state("shared").await, State::Running, "the machine wants it as well");
+    assert_eq!(bed.state("shop-web").await, AgentStatus::Stopped);
+    assert_eq!(bed.state("shared").await, AgentStatus::Running, "the machine wants it as well");
 }
 
-async fn what_nobody_sees(bed: &Bed) {
+async fn what_nobody_sees(bed: &SystemdFixture) {
     bed.start("container").await.unwrap();
-    assert_eq!(bed.state("container").await, State::Running);
+    assert_eq!(bed.state("container").await, AgentStatus::Running);
     let watched = bed.watch_long("container").await;
-    watched.is_told(Some(What::NotWatched)).await;
+    watched.is_told(Some(ServiceActivity::NotWatched)).await;
     watched.end.abort();
 
     // systemd shows both units as exited, but the script's daemon is found in the control group.
@@ -204,21 +208,21 @@ async fn what_nobody_sees(bed: &Bed) {
     assert_eq!(watched.end().await, "script.service has no processes left (see: systemctl status script.service)");
 }
 
-async fn what_hangs(bed: &Bed) {
+async fn what_hangs(bed: &SystemdFixture) {
     let hangs = Arc::new(bed.unit("hangs"));
     bed.start("hangs").await.unwrap();
     let watched = bed.watch(Arc::clone(&hangs), Duration::from_millis(500)).await;
     bed.ctl("systemctl kill -sKILL --kill-who=main hangs");
     let told = Arc::clone(&watched.told);
     let why = watched.end().await;
-    assert_eq!(told.lock().unwrap().last(), Some(&Some(What::OnItsWay("deactivating".to_owned()))));
+    assert_eq!(told.lock().unwrap().last(), Some(&Some(ServiceActivity::InTransition("deactivating".to_owned()))));
     assert!(why.starts_with("hangs.service has been deactivating for 0 s, which Systole did not request"), "{why}");
     // systemd would wait for ever.
-    hangs.act(Action::Stop, &Limits::default()).await.unwrap();
-    assert_eq!(bed.state("hangs").await, State::Stopped);
+    hangs.act(AgentAction::Stop, &ActionTimeouts::default()).await.unwrap();
+    assert_eq!(bed.state("hangs").await, AgentStatus::Stopped);
 }
 
-async fn what_a_socket_starts(bed: &Bed) {
+async fn what_a_socket_starts(bed: &SystemdFixture) {
     bed.start("idle.socket").await.unwrap();
     bed.start("idle").await.unwrap();
     let watched = bed.watch_long("idle").await;
@@ -227,7 +231,7 @@ async fn what_a_socket_starts(bed: &Bed) {
         std::fs::write(bed.systemd.path("/run/idle"), "x\n").unwrap();
         let served = || std::fs::read_to_string(bed.systemd.path("/run/served")).ok();
         until("the request is served", || served() == Some("x\n".repeat(round))).await;
-        until_state(&bed.unit("idle"), |state| *state == State::Mute).await;
+        until_state(&bed.unit("idle"), |state| *state == AgentStatus::Inconclusive).await;
     }
     assert!(!watched.end.is_finished(), "a good end is no failure");
     bed.ctl("systemctl stop idle.socket");
@@ -235,5 +239,5 @@ async fn what_a_socket_starts(bed: &Bed) {
     assert_eq!(why, "idle.service exited, and idle.socket is not listening (see: systemctl status idle.socket)");
     // Starting the service restarts its socket.
     bed.start("idle").await.unwrap();
-    assert_eq!(bed.state("idle.socket").await, State::Running);
+    assert_eq!(bed.state("idle.socket").await, AgentStatus::Running);
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
-use systole_lab::Turn;
+use systole_lab::TestPermit;
 
 /// The boot target, which starts only D-Bus.
 const TARGET: &str = "[Unit]\nRequires=dbus.socket\nWants=dbus.service\nAfter=dbus.socket\nAllowIsolate=yes\n";
@@ -16,7 +16,7 @@ pub struct Throwaway {
     cgroup: PathBuf,
     systemd: i32,
     _dir: tempfile::TempDir,
-    _turn: Turn,
+    _turn: TestPermit,
 }
 
 impl Throwaway {
@@ -25,7 +25,7 @@ impl Throwaway {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         systole_lab::require_program("/lib/systemd/systemd");
         systole_lab::require_program("/usr/bin/dbus-daemon");
-        let turn = Turn::take();
+        let turn = TestPermit::take();
         let dir = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = dir.path().join(path);

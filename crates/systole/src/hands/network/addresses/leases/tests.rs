@@ -16,20 +16,20 @@ pub fn monotonic_ns() -> u64 {
 }
 
 /// A lease of two seconds that was granted this long ago. The clock stops, because the tests compare whole seconds.
-fn granted(ago_ms: u64) -> Leases {
+fn granted(ago_ms: u64) -> AddressLeases {
     STOPPED_AT_NS.set(Some(1000 * SECOND_NS));
-    let mut leases = Leases::new(Some(2));
+    let mut leases = AddressLeases::new(Some(2));
     leases.grant(IP, monotonic_ns() - ago_ms * 1_000_000);
     leases
 }
 
-fn state(leases: &Leases) -> (bool, Option<u32>) {
-    (leases.runs(IP), leases.left_s(IP))
+fn state(leases: &AddressLeases) -> (bool, Option<u32>) {
+    (leases.is_valid(IP), leases.left_s(IP))
 }
 
 #[test]
 fn a_lease_that_is_not_renewed_ends() {
-    assert_eq!(state(&Leases::new(Some(2))), (true, Some(2)), "nothing was granted or taken yet");
+    assert_eq!(state(&AddressLeases::new(Some(2))), (true, Some(2)), "nothing was granted or taken yet");
     let states = [0, 1000, 1500, 3000].map(|ago_ms| state(&granted(ago_ms)));
     assert_eq!(states, [(true, Some(2)), (true, Some(1)), (true, Some(0)), (false, Some(0))]);
     let mut leases = granted(0);
@@ -53,7 +53,7 @@ fn maintenance_extends_what_was_granted() {
 
 #[test]
 fn without_a_lifetime_nothing_ends() {
-    let mut leases = Leases::new(None);
+    let mut leases = AddressLeases::new(None);
     leases.grant(IP, 1);
     assert_eq!(state(&leases), (true, None));
 }

@@ -2,17 +2,17 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::hands::network::Network;
+use crate::hands::network::ServiceNetwork;
 use crate::hands::network::testing::{logged, node, spec};
-use crate::hands::testing::{cable, in_private_network, ip};
-use crate::hands::work::Report;
+use crate::hands::testing::{in_private_network, ip, veth_pair};
+use crate::hands::work::TaskReport;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 const DEFAULT: &str = "default via 10.9.0.2 dev left";
 const NEIGHBOURS: &str = "10.9.0.0/24 dev left proto kernel scope link src 10.9.0.1";
 
 /// Starts an incarnation that recovers the routes of the previous one.
-fn life(run_dir: &Path) -> (Network, UnboundedReceiver<Report>) {
+fn incarnation(run_dir: &Path) -> (ServiceNetwork, UnboundedReceiver<TaskReport>) {
     let (network, reports) = node(None);
     network.addresses.lock().source_routes.recover(run_dir);
     (network, reports)
@@ -31,11 +31,11 @@ fn routes() -> Vec<String> {
 #[test]
 fn routes_from_an_address_that_goes_without_its_script_are_back() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         ip("route add default via 10.9.0.2");
         let run_dir = tempfile::tempdir().unwrap();
         let specs = [spec("10.9.0.7/24/left")];
-        let (network, mut reports) = life(run_dir.path());
+        let (network, mut reports) = incarnation(run_dir.path());
         network.take(&specs).await.unwrap();
         script_starts();
         network.addresses.lock().source_routes.learn(&specs);
@@ -53,27 +53,27 @@ fn routes_from_an_address_that_goes_without_its_script_are_back() {
         drop(network);
         ip("addr del 10.9.0.7/24 dev left");
         assert_eq!(routes(), Vec::<String>::new(), "this is what the kernel does");
-        let (network, mut reports) = life(run_dir.path());
+        let (network, mut reports) = incarnation(run_dir.path());
         assert_eq!(routes(), [DEFAULT, NEIGHBOURS]);
         assert_eq!(logged(&mut reports).len(), 2);
         drop(network);
-        assert_eq!(logged(&mut life(run_dir.path()).1), Vec::<String>::new(), "it is told once");
+        assert_eq!(logged(&mut incarnation(run_dir.path()).1), Vec::<String>::new(), "it is told once");
     });
 }
 
 #[test]
 fn what_a_script_removed_in_good_order_stays_so() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let run_dir = tempfile::tempdir().unwrap();
         let specs = [spec("10.9.0.7/24/left")];
-        let (network, mut reports) = life(run_dir.path());
+        let (network, mut reports) = incarnation(run_dir.path());
         network.take(&specs).await.unwrap();
         ip("route add 172.16.0.0/16 via 10.9.0.2 src 10.9.0.7");
         network.addresses.lock().source_routes.learn(&specs);
         ip("route del 172.16.0.0/16");
         network.release(&specs).unwrap();
         assert_eq!((routes(), logged(&mut reports)), (vec![NEIGHBOURS.to_owned()], vec![]));
-        assert_eq!(logged(&mut life(run_dir.path()).1), [""; 0], "nor does the next daemon put it back");
+        assert_eq!(logged(&mut incarnation(run_dir.path()).1), [""; 0], "nor does the next daemon put it back");
     });
 }

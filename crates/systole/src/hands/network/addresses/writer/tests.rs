@@ -1,20 +1,20 @@
 //! Tests of rejected lifetimes. The real kernel rejects a lifetime of zero.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::{FOREVER, Fixed};
+use super::{FOREVER, PermanentAddress};
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{cable, found, in_private_network, ip};
-use crate::hands::work::Report;
+use crate::hands::testing::{found, in_private_network, ip, veth_pair};
+use crate::hands::work::TaskReport;
 use systole_sys::wait::monotonic_ns;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Returns the next list of permanent addresses, and the log lines before it.
-async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<String>) {
+async fn next(reports: &mut UnboundedReceiver<TaskReport>) -> (Vec<PermanentAddress>, Vec<String>) {
     let mut lines = Vec::new();
     loop {
         match reports.recv().await.unwrap() {
-            Report::Listed(_, all) => return (found(all).by_kind().fixed, lines),
-            Report::Note { text, .. } => lines.push(text),
+            TaskReport::Listed(_, all) => return (found(all).by_kind().fixed, lines),
+            TaskReport::Log { text, .. } => lines.push(text),
             other => panic!("{other:?}"),
         }
     }
@@ -23,7 +23,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<Fixed>, Vec<Strin
 #[test]
 fn an_address_whose_lifetime_is_refused_is_held_without_one_until_it_is_taken() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let (network, mut reports) = node(Some(600));
         for (word, net) in [("10.9.0.7/24/left", "10.9.0.7/24"), ("fd09::7/64/left", "fd09::7/64")] {
             let specs = [spec(word)];

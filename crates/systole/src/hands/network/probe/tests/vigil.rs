@@ -1,30 +1,30 @@
 //! Tests of two nodes that race for the same groups, behind a switch that drops ARP requests without a sender.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-use super::{DROP_UNNAMED, Probed};
-use crate::hands::network::Network;
-use crate::hands::network::testing::{Far, node, spec};
-use crate::hands::testing::{Lockstep, VirtualTime, cable, in_private_network, ip, lockstep, until};
+use super::{AddressProbeResult, DROP_UNNAMED};
+use crate::hands::network::ServiceNetwork;
+use crate::hands::network::testing::{FarHost, node, spec};
+use crate::hands::testing::{Lockstep, VirtualTime, in_private_network, ip, lockstep, until, veth_pair};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
 use systole_sys::netlink::Netlink;
-use systole_sys::probe::Prober;
+use systole_sys::probe::NeighbourSocket;
 use tokio::sync::Barrier;
 
 const SPAN: Duration = Duration::from_millis(900);
 
 /// One of the two racing nodes.
-struct Machine {
-    network: Network,
+struct RacingNode {
+    network: ServiceNetwork,
     groups: Vec<[AddressSpec; 1]>,
 }
 
-impl Machine {
-    fn new(groups: u8, interface: &str) -> Machine {
+impl RacingNode {
+    fn new(groups: u8, interface: &str) -> RacingNode {
         let groups = (50..50 + groups).map(|n| [spec(&format!("10.9.0.{n}/24/{interface}"))]).collect();
-        Machine { network: node(None).0, groups }
+        RacingNode { network: node(None).0, groups }
     }
 
     /// Probes all groups at once, and keeps those that no other host has or wants.
@@ -32,7 +32,9 @@ impl Machine {
         let mut rounds = tokio::task::JoinSet::new();
         for group in self.groups.clone() {
             let probes = self.network.probes.clone();
-            rounds.spawn(async move { (probes.probe(&group, SPAN).await == Probed::Silent).then_some(group) });
+            rounds.spawn(
+                async move { (probes.probe(&group, SPAN).await == AddressProbeResult::Silent).then_some(group) },
+            );
         }
         self.groups = rounds.join_all().await.into_iter().flatten().collect();
     }
@@ -51,7 +53,7 @@ impl Machine {
 }
 
 /// Takes the groups before or after the other machine, once both have probed.
-async fn takes_in_turn(machine: &Machine, goes_first: bool, both: &Barrier) -> usize {
+async fn takes_in_turn(machine: &RacingNode, goes_first: bool, both: &Barrier) -> usize {
     both.wait().await;
     let before = if goes_first { machine.takes().await } else { 0 };
     both.wait().await;
@@ -61,14 +63,21 @@ async fn takes_in_turn(machine: &Machine, goes_first: bool, both: &Barrier) -> u
 }
 
 /// Runs the second node, which starts after receiving `heard` requests for one address.
-fn second(groups: u8, heard: usize, goes_first: bool, wire: &Prober, both: &Barrier, clock: Lockstep) -> usize {
+fn second(
+    groups: u8,
+    heard: usize,
+    goes_first: bool,
+    wire: &NeighbourSocket,
+    both: &Barrier,
+    clock: Lockstep,
+) -> usize {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let _time = VirtualTime::in_lockstep(clock);
-        let (mut machine, mut questions) = (Machine::new(groups, "right"), 0);
+        let (mut machine, mut questions) = (RacingNode::new(groups, "right"), 0);
         let first = machine.groups[0][0].ip;
         both.wait().await;
         until("questions of the first one", || {
-            questions += wire.heard().unwrap().iter().filter(|heard| heard.wants == Some(first)).count();
+            questions += wire.receive().unwrap().iter().filter(|heard| heard.wants == Some(first)).count();
             questions >= heard
         })
         .await;
@@ -83,22 +92,22 @@ fn second(groups: u8, heard: usize, goes_first: bool, wire: &Prober, both: &Barr
 fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
     let (tell, told) = std::sync::mpsc::channel();
     in_private_network(move || async move {
-        cable();
+        veth_pair();
         // The lower MAC address wins.
         ip("link set left address 02:00:00:00:00:01");
         ip("link set right address 02:00:00:00:00:02");
-        let other = Far::with(&["10.9.0.2/24"]);
+        let other = FarHost::with(&["10.9.0.2/24"]);
         other.run(DROP_UNNAMED);
         let network = std::fs::File::open(format!("/proc/{}/ns/net", other.0.id())).unwrap();
         let ([our_clock, their_clock], both) = (lockstep(), Arc::new(Barrier::new(2)));
         let their_both = Arc::clone(&both);
         let later = std::thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
-            let wire = Prober::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+            let wire = NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
             second(groups, heard, !first, &wire, &their_both, their_clock)
         });
         let time = VirtualTime::in_lockstep(our_clock);
-        let mut machine = Machine::new(groups, "left");
+        let mut machine = RacingNode::new(groups, "left");
         both.wait().await;
         machine.asks().await;
         // To a process that was stopped, its clock seems to jump.

@@ -9,11 +9,11 @@ fn ip(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
 }
 
-fn news(book: &mut Claims, now: Instant) -> Vec<(String, bool)> {
-    let told = book.settle(now, |index| format!("eth{index}"));
+fn news(book: &mut ConflictTracker, now: Instant) -> Vec<(String, bool)> {
+    let told = book.reconcile(now, |index| format!("eth{index}"));
     let words = |event| match event {
-        Event::AlsoAnswers { address, over, .. } => (address, over),
-        Event::AnswersForAll { interface, by } => (format!("all on {interface} {by}"), false),
+        Event::AddressConflict { address, over, .. } => (address, over),
+        Event::ProxyArp { interface, by } => (format!("all on {interface} {by}"), false),
         other => panic!("{other:?}"),
     };
     told.into_iter().map(words).collect()
@@ -21,7 +21,7 @@ fn news(book: &mut Claims, now: Instant) -> Vec<(String, bool)> {
 
 #[test]
 fn a_claim_is_answered_at_once_and_then_not_more_than_once_in_ten_seconds() {
-    let (mut book, start) = (Claims::default(), Instant::now());
+    let (mut book, start) = (ConflictTracker::default(), Instant::now());
     let at = |ms| start + Duration::from_millis(ms);
     let answered: Vec<u64> = (0..300).map(|n| n * 100).filter(|ms| book.record(ip(7), MAC, 0, at(*ms))).collect();
     assert_eq!(answered, [0, 10_000, 20_000]);
@@ -31,32 +31,32 @@ fn a_claim_is_answered_at_once_and_then_not_more_than_once_in_ten_seconds() {
 }
 
 #[test]
-fn it_is_told_once_shown_while_it_lasts_and_told_when_it_is_over() {
-    let (mut book, start) = (Claims::default(), Instant::now());
+fn conflict_is_reported_at_its_start_and_end() {
+    let (mut book, start) = (ConflictTracker::default(), Instant::now());
     let at = |s| start + Duration::from_secs(s);
     book.record(ip(7), MAC, 0, at(0));
     assert_eq!(news(&mut book, at(0)), []);
-    assert!(book.rivals(at(0)).is_empty() && book.is_claimed(ip(7)));
+    assert!(book.conflicts(at(0)).is_empty() && book.is_claimed(ip(7)));
     book.record(ip(7), MAC, 0, at(1));
     assert_eq!(news(&mut book, at(1)), [("192.0.2.7".to_owned(), false)]);
     book.record(ip(7), MAC, 0, at(60));
     assert_eq!(news(&mut book, at(61)), []);
-    let shown = Rival {
+    let shown = AddressConflict {
         address: Some(ip(7)),
         by: "02:00:00:00:00:01".into(),
         for_ms: 65_000,
         last_ms: 5000,
         unanswered: false,
     };
-    assert_eq!(book.rivals(at(65)), [shown]);
+    assert_eq!(book.conflicts(at(65)), [shown]);
     assert_eq!(news(&mut book, at(130)), [("192.0.2.7".to_owned(), true)]);
     assert!(!book.is_claimed(ip(7)));
-    assert_eq!(book.rivals(at(130)), []);
+    assert_eq!(book.conflicts(at(130)), []);
 }
 
 #[test]
 fn a_peer_that_wakes_and_lets_go_is_no_address_conflict() {
-    let (mut book, start) = (Claims::default(), Instant::now());
+    let (mut book, start) = (ConflictTracker::default(), Instant::now());
     for woke in [start, start + Duration::from_secs(20)] {
         book.record(ip(7), MAC, 0, woke);
         book.record(ip(7), MAC, 0, woke + Duration::from_millis(50));
@@ -67,8 +67,8 @@ fn a_peer_that_wakes_and_lets_go_is_no_address_conflict() {
 }
 
 #[test]
-fn who_answers_for_nobodys_addresses_is_no_rival_but_named() {
-    let (mut book, start) = (Claims::default(), Instant::now());
+fn arp_proxy_is_reported_but_is_no_conflict() {
+    let (mut book, start) = (ConflictTracker::default(), Instant::now());
     let at = |s| start + Duration::from_secs(s);
     book.record(ip(7), MAC, 3, at(0));
     book.suspects.record(MAC, ip(100), at(0));
@@ -78,15 +78,15 @@ fn who_answers_for_nobodys_addresses_is_no_rival_but_named() {
     assert_eq!(news(&mut book, at(1)), [("all on eth3 02:00:00:00:00:01".to_owned(), false)]);
     assert_eq!(news(&mut book, at(2)), []);
     assert!(!book.record(ip(7), MAC, 3, at(60)), "it is not fought");
-    assert_eq!(book.rivals(at(60)).len(), 1);
-    assert_eq!(book.rivals(at(60))[0].address, None);
+    assert_eq!(book.conflicts(at(60)).len(), 1);
+    assert_eq!(book.conflicts(at(60))[0].address, None);
     assert_eq!(news(&mut book, at(601)), []);
-    assert!(book.rivals(at(601)).is_empty(), "believed again");
+    assert!(book.conflicts(at(601)).is_empty(), "believed again");
 }
 
 #[test]
 fn what_is_not_held_any_more_is_forgotten_and_nothing_grows_without_end() {
-    let (mut book, now) = (Claims::default(), Instant::now());
+    let (mut book, now) = (ConflictTracker::default(), Instant::now());
     for n in 0..1000_u32 {
         let [.., a, b] = n.to_be_bytes();
         book.record(ip(7), [2, 0, 0, 0, a, b], 0, now);

@@ -3,15 +3,15 @@
 
 use super::*;
 use crate::hands::network::testing::{node, spec};
-use crate::hands::testing::{cable, in_private_network, ip};
+use crate::hands::testing::{in_private_network, ip, veth_pair};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// Waits for the next report on a group: its interfaces, or the reason why one is missing.
-async fn next(reports: &mut UnboundedReceiver<Report>, of: GroupId) -> Result<Vec<String>, String> {
+async fn next(reports: &mut UnboundedReceiver<TaskReport>, of: GroupId) -> Result<Vec<String>, String> {
     loop {
         match reports.recv().await.unwrap() {
-            Report::Placed { group, interfaces, lacks: None } if group == of => return Ok(interfaces),
-            Report::Placed { group, lacks: Some(why), .. } if group == of => return Err(why),
+            TaskReport::Placed { group, interfaces, lacks: None } if group == of => return Ok(interfaces),
+            TaskReport::Placed { group, lacks: Some(why), .. } if group == of => return Err(why),
             _ => {}
         }
     }
@@ -20,7 +20,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>, of: GroupId) -> Result<Ve
 #[test]
 fn an_address_finds_its_place_whenever_that_comes_and_keeps_to_it() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let [late, vlan] = ["late", "vlan"].map(GroupId::of_key);
         let groups = vec![(late, vec![spec("10.8.0.50")]), (vlan, vec![spec("10.9.0.60/24/left.5")])];
         let (network, mut reports) = node(None);
@@ -45,14 +45,14 @@ fn an_address_finds_its_place_whenever_that_comes_and_keeps_to_it() {
 #[test]
 fn only_changes_of_this_nodes_own_addresses_are_told() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let (network, mut reports) = node(None);
         let specs = [spec("10.9.0.50")];
         let groups = vec![(GroupId::of_key("web"), specs.to_vec())];
         let _watchers = network.watch(groups, vec![], |_| None);
         let mut readdressed = async || {
             loop {
-                if let Report::Readdressed(name) = reports.recv().await.unwrap() {
+                if let TaskReport::Readdressed(name) = reports.recv().await.unwrap() {
                     return name;
                 }
             }

@@ -2,20 +2,20 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::hands::network::ledger::Ledger;
+use crate::hands::network::ledger::InterferenceCounts;
 use crate::hands::network::testing::{logged, node, spec};
-use crate::hands::testing::{cable, found, in_private_network, ip};
+use crate::hands::testing::{found, in_private_network, ip, veth_pair};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 const FLUSH: &str = "route flush dev left";
 
 /// Returns the next list of lost routes, and the log lines before it.
-async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<LostRoute>, Vec<String>) {
+async fn next(reports: &mut UnboundedReceiver<TaskReport>) -> (Vec<LostRoute>, Vec<String>) {
     let mut lines = Vec::new();
     loop {
         match reports.recv().await.unwrap() {
-            Report::Listed(_, all) => return (found(all).by_kind().routes, lines),
-            Report::Note { text, .. } => lines.push(text),
+            TaskReport::Listed(_, all) => return (found(all).by_kind().routes, lines),
+            TaskReport::Log { text, .. } => lines.push(text),
             other => panic!("{other:?}"),
         }
     }
@@ -24,7 +24,7 @@ async fn next(reports: &mut UnboundedReceiver<Report>) -> (Vec<LostRoute>, Vec<S
 #[test]
 fn a_lost_default_route_is_named_with_the_way_back_until_it_is_there() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         let (network, mut reports) = node(None);
         ip("route add default via 10.9.0.2");
         let follower = tokio::spawn(watch(network.addresses));
@@ -51,14 +51,14 @@ fn a_lost_default_route_is_named_with_the_way_back_until_it_is_there() {
 #[test]
 fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         // The second address is alone in its subnet, so the kernel created the route with it.
         for word in ["10.9.0.7/24/left", "10.8.0.7/24/left"] {
-            let ((network, mut reports), specs, mut routes) = (node(None), [spec(word)], Routes::default());
+            let ((network, mut reports), specs, mut routes) = (node(None), [spec(word)], RouteMonitor::default());
             network.take(&specs).await.unwrap();
             let now = Instant::now();
             let mut check = || routes.check(&mut network.addresses.lock(), now);
-            let later = || network.addresses.lock().ledger = Ledger::default();
+            let later = || network.addresses.lock().ledger = InterferenceCounts::default();
             let repairs = || network.addresses.lock().ledger.repairs[&specs[0].ip];
             let shown = || ip("route show dev left");
             let before = shown();
@@ -93,14 +93,15 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
 #[test]
 fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
     in_private_network(|| async {
-        cable();
+        veth_pair();
         ip("addr flush dev left");
         ip("addr add 10.9.0.1/24 brd + dev left noprefixroute");
-        let ((network, mut reports), specs, mut routes) = (node(None), [spec("10.9.0.7/24/left")], Routes::default());
+        let ((network, mut reports), specs, mut routes) =
+            (node(None), [spec("10.9.0.7/24/left")], RouteMonitor::default());
         network.take(&specs).await.unwrap();
         let now = Instant::now();
         let mut check = || routes.check(&mut network.addresses.lock(), now);
-        let later = || network.addresses.lock().ledger = Ledger::default();
+        let later = || network.addresses.lock().ledger = InterferenceCounts::default();
         assert_eq!(check(), []);
         assert_eq!(ip("route show dev left"), "", "who adds an address so wants it so");
         ip("addr flush dev left");

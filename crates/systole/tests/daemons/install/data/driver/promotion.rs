@@ -1,8 +1,8 @@
 //! A replica names whatever holds up its replay, and a failover overcomes it without losing a row.
 
-use super::{Node, pair, with_pair, with_version};
+use super::{PostgresNode, pair, with_pair, with_version};
 
-fn recovery_target_and_long_query(alpha: Node<'_>, beta: Node<'_>) {
+fn recovery_target_and_long_query(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     beta.configure("recovery_target_name = 'old'");
     beta.reports("risk: recovery_target_name conflicts");
     beta.sh("systemctl restart $UNIT");
@@ -82,7 +82,7 @@ fn a_node_that_boots_with_a_lowered_limit_is_compared_and_changes_roles_with_a_f
     });
 }
 
-fn changed_limits(alpha: Node<'_>, beta: Node<'_>) {
+fn changed_limits(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     for node in [alpha, beta] {
         node.configure("max_connections = 50\nmax_locks_per_transaction = 32");
     }

@@ -1,11 +1,11 @@
 //! A returning node follows, rewinds or rebuilds, and discards no commit on the way.
 
 use super::super::recipes::recipe;
-use super::{Node, pair, with_clusters, with_pair};
+use super::{PostgresNode, pair, with_clusters, with_pair};
 
 /// Crashes the primary, and has it rejoin while its unit is still starting, as after a boot.
 #[track_caller]
-pub(super) fn rewinds(primary: Node<'_>) {
+pub(super) fn rewinds(primary: PostgresNode<'_>) {
     let rows = primary.rows();
     primary.crash_ahead(1);
     primary.peer().takes_over();
@@ -18,7 +18,7 @@ pub(super) fn rewinds(primary: Node<'_>) {
 }
 
 /// Dumps what was set aside, by the manual's recipe.
-fn dump_aside(node: Node<'_>) -> String {
+fn dump_aside(node: PostgresNode<'_>) -> String {
     node.sh(&recipe("Read data that were set aside", node.version)[0].text);
     node.sh("cat ~/aside.sql")
 }
@@ -99,7 +99,7 @@ fn a_rebuild_keeps_tablespaces_and_a_linked_wal_directory_in_place() {
         }
         alpha.sh("sql \"CREATE TABLESPACE one LOCATION '/srv/a b=c'\" 'ALTER TABLE orders SET TABLESPACE one'");
         pair(alpha, beta);
-        let has_layout = |node: Node<'_>| {
+        let has_layout = |node: PostgresNode<'_>| {
             assert_eq!(
                 node.sh("readlink $DATA/pg_wal $DATA/pg_tblspc/*; ls /srv/a\\ * | wc -l"),
                 "/srv/wal\n/srv/a b=c\n1"

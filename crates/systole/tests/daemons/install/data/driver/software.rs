@@ -1,16 +1,16 @@
 //! The replica reports the libraries and locales that it would miss after a failover, and no others.
 
 use super::super::debian_version;
-use super::{Node, pair, with_version};
+use super::{PostgresNode, pair, with_version};
 
 const LOCALE: &str = "cp -a /usr/lib/locale/C.utf8 /usr/lib/locale/xx_XX.utf8";
 
-fn has_no_finding(replica: Node<'_>) {
+fn has_no_finding(replica: PostgresNode<'_>) {
     replica.is_healthy();
     assert_eq!(replica.sh("driver check"), "");
 }
 
-fn differences_are_reported(alpha: Node<'_>, beta: Node<'_>) {
+fn differences_are_reported(alpha: PostgresNode<'_>, beta: PostgresNode<'_>) {
     let preload = "echo 'shared_preload_libraries = auto_explain' >$ETC/conf.d/preload.conf; systemctl restart $UNIT";
     alpha.sh(&format!("{LOCALE}; {preload}"));
     pair(alpha, beta);
