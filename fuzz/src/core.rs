@@ -1,15 +1,15 @@
 //! Fuzzes the core. The bytes select a cluster, a sequence of inputs and the time between them. The inputs may be
 //! inconsistent, but the outputs must be valid. This module drives the core as the heart process does.
 
-mod copies;
+mod replicas;
 mod inputs;
-mod scene;
-mod watch;
+mod clusters;
+mod invariants;
 
 use arbitrary::{Result, Unstructured};
 use std::time::Duration;
 use systole_core::{Answer, Ask, AskId, Cluster, Input, Moment, Output};
-use watch::OutputChecker;
+use invariants::{OutputChecker};
 
 /// The maximum number of steps per run: enough for startup, conflicts and shutdown.
 const STEPS_MAX: usize = 400;
@@ -32,7 +32,7 @@ pub fn core(data: &[u8]) {
 }
 
 fn play(bytes: &mut Unstructured<'_>) -> Result<()> {
-    let (cluster, keepalive_ms) = scene::node(bytes)?;
+    let (cluster, keepalive_ms) = clusters::node(bytes)?;
     let mut driver = CoreDriver::new(cluster);
     for _ in 0..STEPS_MAX {
         if bytes.is_empty() || driver.watch.ended {
@@ -59,7 +59,7 @@ struct CoreDriver {
 
 impl CoreDriver {
     fn new(cluster: Cluster) -> CoreDriver {
-        let mut driver = CoreDriver { cluster, watch: OutputChecker::default(), now: scene::START, wake: scene::START };
+        let mut driver = CoreDriver { cluster, watch: OutputChecker::default(), now: clusters::START, wake: clusters::START };
         driver.take(Input::Tick);
         driver
     }
@@ -119,12 +119,12 @@ impl CoreDriver {
 
 /// Returns a node with two groups, for fuzzing control requests.
 pub(crate) fn small_node() -> Cluster {
-    scene::running()
+    clusters::running()
 }
 
 /// Sends a request, and returns the response if it is immediate.
 pub(crate) fn ask(node: &mut Cluster, ask: Ask) -> Option<Answer> {
-    node.handle(scene::START, Input::Asked { id: AskId(1), ask });
+    node.handle(clusters::START, Input::Asked { id: AskId(1), ask });
     let mut said = None;
     for _ in 0..OUTPUTS_MAX {
         match node.poll() {

@@ -2,11 +2,11 @@
 //! before they reach a diagnostic. See systole-wire for signing.
 
 mod accept;
-mod apart;
+mod audit;
+mod joined;
 mod lines;
 mod protection;
 mod rotation;
-mod verdict;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

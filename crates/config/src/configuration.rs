@@ -1,8 +1,14 @@
 //! The validated, fully typed configuration that the daemon runs with.
 
+pub(crate) mod aliases;
+pub(crate) mod changes;
+mod identity;
+mod secrets;
+pub(crate) mod shared_settings;
+
 use crate::AddressSpec;
 use crate::authkeys::KeySummary;
-use crate::watching::{CheckSpec, ServiceOptions};
+use crate::service_options::{CheckSpec, ServiceOptions};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

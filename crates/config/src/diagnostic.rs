@@ -1,7 +1,7 @@
 //! Diagnostics with source positions and automatic fixes. They are plain data, which the commands render. Callers must
 //! mask secrets, because the source line is shown.
 
-use crate::words::{self, printable};
+use crate::syntax::words::{self, printable};
 use serde::Serialize;
 use std::ops::Range;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! Parses `#@` settings, which Heartbeat ignores as comments. A line that starts with `#@?` is skipped if it is not
 //! understood. The parser of each file applies the results.
 
-pub(crate) mod almost;
 pub mod fence;
 mod literal;
+pub(crate) mod mistyped;
 mod name;
 pub mod notify;
 mod services;
@@ -16,10 +16,10 @@ pub(crate) use services::{ResourceOverrides, ServiceDefaults};
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration;
 use crate::profile::TimingProfile;
+use crate::service_options::{self, CheckSpec};
 use crate::suggest::nearest;
-use crate::tokens::ExtensionLine;
-use crate::watching::{self, CheckSpec};
-use crate::words::{SourceWord, Spanned};
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::{SourceWord, Spanned};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -300,13 +300,13 @@ pub(crate) fn haresources(page: SourceText<'_>, line: &ExtensionLine, found: &mu
 }
 
 /// Parses `retries=`, `warm=`, `follow=` or `nodes=`. Returns `None` for any other word.
-fn of_group(word: &SourceWord) -> Option<Result<GroupOption, watching::SettingError>> {
+fn of_group(word: &SourceWord) -> Option<Result<GroupOption, service_options::SettingError>> {
     let (name, value) = word.text.split_once('=')?;
     let span = word.span.clone();
     Some(match name {
-        "retries" => watching::retries(value).map(GroupOption::Retries),
-        "warm" => watching::yes_or_no(value).map(|value| GroupOption::Warm(Spanned { value, span })),
-        "follow" => watching::follow(value).map(|value| GroupOption::Follow(Spanned { value, span })),
+        "retries" => service_options::retries(value).map(GroupOption::Retries),
+        "warm" => service_options::yes_or_no(value).map(|value| GroupOption::Warm(Spanned { value, span })),
+        "follow" => service_options::follow(value).map(|value| GroupOption::Follow(Spanned { value, span })),
         "nodes" => Ok(GroupOption::Nodes(Spanned { value: value.to_owned(), span })),
         _ => return None,
     })

@@ -2,10 +2,10 @@
 //! could do harm: keys, fencing and the peer's name.
 
 use crate::diagnostic::{Diagnostic, FileKind, Severity, apply};
+use crate::host_facts::HostFacts;
 use crate::read::read;
-use crate::sources::{ConfigSources, SourceFile, UnreadableFile};
-use crate::surroundings::HostFacts;
-use crate::text;
+use crate::syntax::encoding;
+use crate::syntax::sources::{ConfigSources, SourceFile, UnreadableFile};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
@@ -89,7 +89,7 @@ pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
             settled = !reading
                 .diagnostics
                 .iter()
-                .any(|found| text::has_encoding_problem(std::slice::from_ref(found), found.file));
+                .any(|found| encoding::has_encoding_problem(std::slice::from_ref(found), found.file));
             break;
         }
     }
@@ -108,7 +108,7 @@ pub fn fix(sources: &ConfigSources, around: &HostFacts) -> FixResult {
         .filter_map(|kind| {
             let old = of_kind(&mut before.clone(), kind).map(|f| f.text.clone());
             let after = of_kind(&mut now, kind)
-                .filter(|f| text::has_encoding_problem(&odd, kind) || Some(&f.text) != old.as_ref())?;
+                .filter(|f| encoding::has_encoding_problem(&odd, kind) || Some(&f.text) != old.as_ref())?;
             Some(FixedFile { kind, path: after.path.clone(), text: after.text.clone() })
         })
         .collect();

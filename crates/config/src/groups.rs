@@ -2,29 +2,29 @@
 //! between groups.
 
 mod boot;
-pub(crate) mod copy;
-mod deaf;
+mod duplicates;
+mod exclusive;
 mod follow;
 mod names;
-mod once;
 pub(crate) mod order;
+pub(crate) mod replica;
 pub(crate) mod storage;
-mod twice;
 mod unit;
+mod unmonitored;
 mod warm;
 
 use crate::address::AddressSpec;
-use crate::called::labels;
+use crate::configuration::aliases::labels;
 use crate::configuration::{Resource, ResourceGroup, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity, SourceText, too_many};
 use crate::extension::ResourceOverrides;
-use crate::groups::twice::SeenResources;
-use crate::ha_cf::media::missing_interface;
+use crate::groups::duplicates::SeenResources;
+use crate::ha_cf::links::missing_interface;
 use crate::haresources::GroupEntry;
-use crate::lookup;
+use crate::haresources::lookup;
+use crate::host_facts::HostFacts;
 use crate::suggest::nearest;
-use crate::surroundings::HostFacts;
-use crate::words::Spanned;
+use crate::syntax::words::Spanned;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use systole_core::{ArpProbeMode, GroupId, GroupSettings, NodeName};
@@ -62,7 +62,7 @@ pub(crate) fn make<'a>(
     page: SourceText<'a>,
     entries: &'a [GroupEntry],
     nodes: &[NodeName],
-    guards: copy::ReplicaGuards,
+    guards: replica::ReplicaGuards,
     around: &'a HostFacts,
     found: &'a mut Vec<Diagnostic>,
 ) -> BuiltGroups {
@@ -94,7 +94,7 @@ pub(crate) fn make<'a>(
 struct GroupBuilder<'a> {
     page: SourceText<'a>,
     around: &'a HostFacts,
-    guards: copy::ReplicaGuards,
+    guards: replica::ReplicaGuards,
     is_pair: bool,
     found: &'a mut Vec<Diagnostic>,
     /// All resources in the file, as written.
@@ -120,7 +120,7 @@ impl GroupBuilder<'_> {
         if fresh {
             self.report_duplicate_resources(entry, &resources, &key);
         }
-        deaf::check(self.page, entry, &resources, &self.around.catalogue, self.found);
+        unmonitored::check(self.page, entry, &resources, &self.around.catalogue, self.found);
         if retries.is_some() {
             self.groups.retries.insert(id);
         }

@@ -1,7 +1,7 @@
 //! Parses ha.cf into values with source positions, and reports errors within single lines.
 
 mod joined;
-pub(crate) mod media;
+pub(crate) mod links;
 mod pings;
 mod values;
 
@@ -15,11 +15,11 @@ use crate::extension::fence::{self, FenceLine};
 use crate::extension::notify::NotifyTarget;
 use crate::extension::witness::WitnessConfig;
 use crate::extension::{self, HaCfSetting, ServiceDefaults};
+use crate::host_facts::HostFacts;
 use crate::profile::TimingProfile;
 use crate::suggest::{nearest, unambiguous_match};
-use crate::surroundings::HostFacts;
-use crate::tokens::ExtensionLine;
-use crate::words::{SourceLine, SourceWord, Spanned, ha_cf_separator, lines, words};
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::{SourceLine, SourceWord, Spanned, ha_cf_separator, lines, words};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -326,7 +326,7 @@ impl HaCfParser<'_> {
     /// Warns if a single-valued directive or setting is repeated. The last value wins, as in Heartbeat.
     fn warn_if_repeated(&mut self, name: &'static str, word: &SourceWord) {
         if let Some(earlier) = self.given.insert(name, word.span.clone()) {
-            let line = self.page.place(&earlier, crate::words::printable).line;
+            let line = self.page.place(&earlier, crate::syntax::words::printable).line;
             let message = format!("`{name}` is already set on line {line}; this line overrides it");
             self.found
                 .push(self.page.at(Severity::Warning, "given-twice", &word.span, message).label("this value is used"));

@@ -1,16 +1,17 @@
 //! Parses haresources into entries, each with a home node and its unresolved resources.
 
-mod first;
 mod joined;
+pub(crate) mod lookup;
+mod unknown_node;
 
+use crate::checks::nodes;
 use crate::diagnostic::{Diagnostic, Severity, SourceText, SuggestedFix, too_many};
 use crate::extension::{self, GroupOption, ResourceOverrides};
 use crate::ha_cf::unprintable;
-use crate::surroundings::ResourceCatalogue;
-use crate::tokens::ExtensionLine;
-use crate::watching::CheckSpec;
-use crate::words::{SourceLine, SourceWord, Spanned, blank, lines, words};
-use crate::{lookup, nodes};
+use crate::host_facts::ResourceCatalogue;
+use crate::service_options::CheckSpec;
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::{SourceLine, SourceWord, Spanned, blank, lines, words};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;

@@ -3,10 +3,10 @@
 
 mod text;
 
+use crate::checks::serial_speed::keeps_up;
 use crate::configuration::{Configuration, LinkConfig, Resource, ResourceGroup};
 use crate::groups::storage;
-use crate::line::keeps_up;
-use crate::watching::StopFail;
+use crate::service_options::StopFail;
 use systole_core::level::{GroupSafeguards, Safeguards, StorageKind};
 use systole_core::{ArpProbeMode, GroupSettings, LinkName};
 

@@ -1,12 +1,12 @@
 //! The timing presets of `#@ profile`, and checks of their requirements.
 
+use crate::checks::serial_speed::keeps_up;
 use crate::configuration::LinkConfig;
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::{show, with_unit};
 use crate::ha_cf::HaCf;
-use crate::line::keeps_up;
-use crate::surroundings::HostFacts;
-use crate::words::Spanned;
+use crate::host_facts::HostFacts;
+use crate::syntax::words::Spanned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,18 +1,18 @@
 //! Parses and validates all three files together, and assembles the configuration if they have no errors.
 
 use crate::authkeys::{self, AuthKeys};
+use crate::checks::{directory, fencing, links, nodes, quorum, serial_speed, service_address, timing};
 use crate::configuration::{Configuration, PingNode};
 use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceText};
-use crate::extension::almost;
+use crate::extension::mistyped;
 use crate::extension::witness::WitnessConfig;
-use crate::groups::copy::ReplicaGuards;
+use crate::groups::replica::ReplicaGuards;
 use crate::groups::{self, BuiltGroups};
 use crate::ha_cf::{self, HaCf, NodeLines};
-use crate::sources::{ConfigSources, SourceFile, path_of, plain};
-use crate::surroundings::HostFacts;
-use crate::{
-    directory, fence, fencing, fix, haresources, line, links, moving, nodes, profile, text, third, timing, typed,
-};
+use crate::host_facts::HostFacts;
+use crate::syntax::sources::{ConfigSources, SourceFile, path_of, plain};
+use crate::syntax::{encoding, typography};
+use crate::{fence, fix, haresources, profile};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -42,8 +42,8 @@ impl ParseResult {
 /// Reads authkeys alone, for tools that check captured frames. `None` when a diagnostic is an error.
 pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option<AuthKeys>) {
     let mut found = Vec::new();
-    let keys =
-        text::plain(file, FileKind::Authkeys, &mut found).and_then(|file| authkeys::parse(&file, my_uid, &mut found));
+    let keys = encoding::plain(file, FileKind::Authkeys, &mut found)
+        .and_then(|file| authkeys::parse(&file, my_uid, &mut found));
     let sound = !found.iter().any(|d| d.severity == Severity::Error);
     (found, keys.filter(|_| sound))
 }
@@ -83,10 +83,10 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
     });
     if let (Some(source), Some(CheckedHaCf { file, timing: Some(timing), .. })) = (&ha_cf, &main) {
         let page = SourceText { file: FileKind::HaCf, path: &source.path, text: &source.text };
-        line::check(page, file, groups.as_ref().map_or(0, |groups| groups.core.len()), timing, &mut found);
+        serial_speed::check(page, file, groups.as_ref().map_or(0, |groups| groups.core.len()), timing, &mut found);
         links::check_names(page, file, around, &mut found);
         found.extend(groups.iter().flat_map(|groups| links::unwatched_interfaces(page, file, &groups.core, around)));
-        moving::check(page, file, &moving, &mut found);
+        service_address::check(page, file, &moving, &mut found);
         if groups.as_ref().is_some_and(BuiltGroups::have_services) {
             nodes::resolved(page, &file.nodes, around, &mut found);
         }
@@ -118,9 +118,9 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
 /// Reports mistyped `#@` markers, and explains the errors that a word processor has caused.
 fn typing_errors(file: &SourceFile, kind: FileKind, found: &mut Vec<Diagnostic>) {
     let page = SourceText { file: kind, path: &file.path, text: &file.text };
-    almost::check(page, found);
+    mistyped::check(page, found);
     if kind != FileKind::Authkeys {
-        *found = found.drain(..).map(|d| if d.file == kind { typed::explain(page, d) } else { d }).collect();
+        *found = found.drain(..).map(|d| if d.file == kind { typography::explain(page, d) } else { d }).collect();
     }
 }
 
@@ -188,8 +188,8 @@ fn check_ha_cf(
     if let Some(timing) = &timing {
         profile::check(page, &file, timing, around, found);
     }
-    third::check(page, &file, timing.as_ref(), found);
-    found.extend(third::check_host(page, &file, me.as_ref(), around));
+    quorum::check(page, &file, timing.as_ref(), found);
+    found.extend(quorum::check_host(page, &file, me.as_ref(), around));
     fencing::check(source, &file.fences, (&nodes, me.as_ref()), around, found);
     let deadping = timing.map(|timing| timing::deadping(page, &file, &timing, found)).unwrap_or_default();
     CheckedHaCf { file, nodes, me, timing, deadping }
@@ -243,7 +243,7 @@ fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<C
         }
         folder @ WitnessConfig::Store(_) => folder,
     });
-    let third = third::of(witness.as_ref(), &nodes, &timing);
+    let third = quorum::of(witness.as_ref(), &nodes, &timing);
     let digest_with = |timing: &Timing| digest(&nodes, &groups, timing, failback, &pings, witness.as_ref());
     let former = former.map(|timing| FormerReading { timing, digest: digest_with(&timing) });
     let digest = digest_with(&timing);

@@ -2,28 +2,30 @@
 //!
 //! This file fixes the order in which the rules run. Each rule lives in the module of the state that it changes.
 
-use crate::clock::CoreClock;
-use crate::copies::{GrantPersistence, LocalReplica};
+mod output_queue;
+
+use crate::api::input::Input;
+use crate::api::network::NetworkResponse;
+use crate::api::output::{Event, Output};
+use crate::cluster::output_queue::OutputQueue;
 use crate::group::ManagedGroup;
 use crate::guard::Guard;
-use crate::heartbeat::LegacyState;
-use crate::input::Input;
+use crate::legacy::LegacyState;
 use crate::message::NodeState;
 use crate::names::{Generation, GroupId, NodeName, Sequence};
-use crate::node::asks::OperatorRequests;
+use crate::node::requests::OperatorRequests;
 use crate::node::{
     HeartbeatSender, LifecycleStage, LocalIncarnation, LocalNetwork, MaintenanceState, NodeIdentity, PingNodes,
     before_first,
 };
-use crate::outbox::OutputQueue;
-use crate::output::{Event, Output};
 use crate::peer::{Peer, PeerProtocol};
-use crate::question::NetworkResponse;
+use crate::quorum::QuorumState;
+use crate::quorum::vote::NodeIndex;
+use crate::replica::{GrantPersistence, LocalReplica};
 use crate::settings::ClusterSettings;
-use crate::table::SmallMap;
 use crate::time::Moment;
-use crate::voices::QuorumState;
-use crate::vote::NodeIndex;
+use crate::time::clock::CoreClock;
+use crate::util::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

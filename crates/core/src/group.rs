@@ -3,48 +3,44 @@
 //! See placement.rs for where a group should run, and safety.rs for whether it may be started.
 
 mod addresses;
+mod arp;
 mod carrier;
-mod carrying;
 mod conflict;
 mod crashes;
-mod failing;
-mod failures;
-mod lead;
+mod effects;
+mod leader;
 mod leftovers;
 pub(crate) mod placement;
-mod probes;
-mod probing;
-mod reach;
-pub(crate) mod reaching;
-mod reason;
+pub(crate) mod reachability;
+mod reconcile;
+mod recovery;
 pub(crate) mod safety;
-mod settling;
 mod state;
-mod steps;
+mod stop_reason;
 mod suspension;
+mod transitions;
 mod warm;
-mod warming;
 
-pub(crate) use failures::RETRY_DELAY_MAX;
-pub(crate) use probes::ArpProbeState;
-pub(crate) use reason::StopReason;
+pub(crate) use arp::state::ArpProbeState;
+pub(crate) use recovery::history::RETRY_DELAY_MAX;
 pub(crate) use state::{
     ActiveGroup, DeferredFailure, GroupRelease, GroupState, GroupStep, Interruption, LeftoverState, ServiceCarrierLoss,
     WarmServices,
 };
+pub(crate) use stop_reason::StopReason;
 
-use crate::beat::{Beat, Claim, ClaimState, Fitness};
-use crate::copies::LocalReplica;
-use crate::decision::GroupDecision;
-use crate::job::{JobId, JobKind};
+use crate::api::decision::GroupDecision;
+use crate::api::job::{JobId, JobKind};
+use crate::message::beat::{Beat, Claim, ClaimState, Fitness};
 use crate::names::{NodeName, Sequence};
+use crate::replica::LocalReplica;
 use crate::settings::GroupSettings;
 use crate::time::Moment;
-use crate::told::RepeatFilter;
+use crate::util::repeat_filter::RepeatFilter;
 use crashes::CrashHistory;
-use failures::FailureHistory;
-use lead::LeaderCheckState;
-use reach::ReachabilityHistory;
+use leader::LeaderCheckState;
+use reachability::history::ReachabilityHistory;
+use recovery::history::FailureHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -3,26 +3,26 @@
 //! The guard keeps its own records of inputs and outputs, and calls none of the code that makes decisions. It can only
 //! veto a start or a message, and report the violation.
 
-mod said;
-mod speaker;
-mod word;
+mod incarnation;
+mod peer;
+mod sent;
 
-use crate::beat::ClaimState;
-use crate::fastdead::HOST_CHECK_TIME;
-use crate::input::Input;
-use crate::job::{GroupCondition, Job, JobId, JobKind, JobOutcome};
+use crate::api::input::Input;
+use crate::api::job::{GroupCondition, Job, JobId, JobKind, JobOutcome};
+use crate::api::network::{HostCheckResult, NetworkResponse};
+use crate::api::output::{Assertion, Event, Output};
+use crate::message::beat::ClaimState;
 use crate::message::{Message, MessageBody};
 use crate::names::Generation;
 use crate::names::{GroupId, NodeName, Sequence};
-use crate::output::{Assertion, Event, Output};
-use crate::question::{HostCheckResult, NetworkResponse};
+use crate::peer::fastdead::HOST_CHECK_TIME;
+use crate::settings::timing::Timing;
 use crate::settings::{ClusterSettings, Failback};
 use crate::time::Moment;
-use crate::timing::Timing;
-use crate::told::RepeatFilter;
-use said::SentDigests;
+use crate::util::repeat_filter::RepeatFilter;
+use peer::GuardedPeer;
+use sent::SentDigests;
 use serde::{Deserialize, Serialize};
-use speaker::GuardedPeer;
 use std::time::Duration;
 
 /// A violated assertion, with a message for the log.

@@ -1,12 +1,12 @@
 //! Computes the protection level from the configuration and from the evidence that its safeguards work (decision 13).
 
-mod ceiling;
+pub mod ceiling;
 #[cfg(test)]
 mod tests;
 
 use crate::names::{LinkName, NodeName};
 use crate::peer::is_serial;
-use crate::timing::{EXPIRED_WITHIN, Timing};
+use crate::settings::timing::{EXPIRED_WITHIN, Timing};
 use std::time::Duration;
 
 pub use ceiling::ceiling;

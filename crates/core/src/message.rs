@@ -1,6 +1,8 @@
 //! The messages between nodes, in decoded and authenticated form. See systole-wire for their encoding.
 
-use crate::beat::Beat;
+pub mod beat;
+
+use crate::message::beat::Beat;
 use crate::names::{Generation, NodeName, Sequence, Uuid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

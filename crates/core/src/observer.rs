@@ -5,22 +5,22 @@
 
 mod network;
 mod quorum;
-mod track;
+mod uptime;
 
-use crate::beat::{ClaimState, Fitness};
+use crate::api::network::{ArpProbeProgress, ArpProbeResult};
+use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::GroupState;
 use crate::message::Message;
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::{Generation, GroupId, NodeName};
-use crate::output::Event;
 use crate::peer::{Peer, PeerPresence};
-use crate::question::{ArpProbeProgress, ArpProbeResult};
 use crate::status::{ClusterStatus, KeyUse, PartitionStatus, StartDelay, UptimePeriod};
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use track::{RunEnd, UptimeTracker};
+use uptime::{RunEnd, UptimeTracker};
 
 /// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups are sent in
 /// rotation.

@@ -3,47 +3,50 @@
 //! See group/placement.rs and group/safety.rs for the consequences for groups.
 
 mod candidate;
-mod fence;
+mod conditions;
+mod detection;
+mod failed_stops;
+pub(crate) mod fastdead;
+mod fence_state;
+mod fencing;
+mod freshness;
 mod gaps;
-pub(crate) mod hearing;
-mod life;
-mod lives;
+mod host_probe;
+mod incarnation;
+pub(crate) mod probe_schedule;
 mod proof;
-mod pulse;
-mod refused;
+pub(crate) mod receive;
+mod rejected;
 mod retransmission;
-mod series;
 mod signs;
 mod silence;
-mod troubles;
-mod unstopped;
-mod verdict;
+mod window;
 
 pub(crate) use candidate::PendingIncarnation;
-pub(crate) use fence::FenceProgress;
-pub(crate) use life::{LivenessProof, PeerIncarnation, PeerProtocol};
-pub(crate) use refused::{RejectedMessages, RejectionStreak};
-pub(crate) use series::{ACK_EVERY, ReceiveWindow, SequencePosition};
+pub(crate) use detection::dead_timeout;
+pub(crate) use fence_state::FenceProgress;
+pub(crate) use incarnation::{LivenessProof, PeerIncarnation, PeerProtocol};
+pub(crate) use rejected::{RejectedMessages, RejectionStreak};
 pub(crate) use signs::is_serial;
 pub(crate) use silence::{
     HeartbeatRequests, HostCheckState, HostProbeState, LinkCarrierLoss, PeerLink, PeerLinks, ProbeOutage, SilenceTimer,
 };
-pub(crate) use verdict::dead_timeout;
+pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
-use crate::beat::{Claim, ClaimState, Fitness};
-use crate::decision::SilenceTimeline;
+use crate::api::decision::SilenceTimeline;
 use crate::message::NodeState;
+use crate::message::beat::{Claim, ClaimState, Fitness};
 use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::node::NodeIdentity;
+use crate::settings::timing::Timing;
 use crate::status::TimeoutReason;
 use crate::time::Moment;
-use crate::timing::Timing;
-use fence::PeerFencing;
+use failed_stops::FailedStops;
+use fence_state::PeerFencing;
 use gaps::GapTracker;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use unstopped::FailedStops;
 
 /// A daemon restart that the peer has announced. Its groups do not fail over until the deadline.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

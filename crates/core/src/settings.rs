@@ -1,10 +1,12 @@
 //! The part of the configuration that the core needs. See systole-config for parsing.
 
+pub mod timing;
+
+use crate::api::network::ArpProbeMode;
 use crate::names::{GroupId, LinkName, NodeName};
-use crate::question::ArpProbeMode;
-use crate::right::ReplicaSettings;
-use crate::timing::Timing;
-use crate::vote::QuorumSettings;
+use crate::quorum::vote::QuorumSettings;
+use crate::replica::grant::ReplicaSettings;
+use crate::settings::timing::Timing;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -8,12 +8,12 @@ pub use network::{DetectionLimit, DetectionTime, GroupNetwork};
 pub use quorum::{QuorumStatus, VoterStatus, WitnessedNode};
 pub use replica::{NodeDetail, ReplicationStatus};
 
-use crate::beat::{ClaimState, Fitness};
-use crate::job::WarmState;
+use crate::api::job::WarmState;
+use crate::api::signals::{LeaderState, PowerSignal};
 use crate::message::NodeState;
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::{Generation, GroupId, LinkName, NodeName};
-use crate::outside::{LeaderState, PowerSignal};
-use crate::pulse::HostProbeProtocol;
+use crate::peer::probe_schedule::HostProbeProtocol;
 use crate::readiness::SafeguardCheck;
 use serde::{Deserialize, Serialize};
 

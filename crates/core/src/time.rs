@@ -1,5 +1,7 @@
 //! Points in time, as nanoseconds of a monotonic clock that the caller of the core reads.
 
+pub(crate) mod clock;
+
 use serde::{Deserialize, Serialize};
 use std::ops::{Add, Sub};
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! The HTTP client: a third host on the lab's switch.
 
-use crate::download::Download;
+use crate::measure::download::Download;
+use crate::measure::prober::{HttpProber, LIMIT as REQUEST_TIMEOUT, PERIOD};
 use crate::namespace::{NETWORK, Namespace};
-use crate::prober::{HttpProber, LIMIT as REQUEST_TIMEOUT, PERIOD};
+use crate::network::switch::{LabInterface, LabSwitch};
 use crate::stop::StopSignal;
-use crate::switch::{LabInterface, LabSwitch};
 use anyhow::Result;
 use std::net::IpAddr;
 use std::path::Path;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 mod files;
+mod output;
 mod pair;
 mod report;
-mod script;
 mod services;
 mod silence;
 mod steps;

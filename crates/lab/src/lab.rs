@@ -1,14 +1,14 @@
 //! A lab: a temporary directory, a switch, and the machines connected to it. Several labs can run in parallel.
 
 use crate::client::LabClient;
-use crate::direct::DirectCable;
 use crate::namespace::find_program;
+use crate::network::direct::DirectCable;
+use crate::network::rogue_host::RogueHost;
+use crate::network::switch::LabSwitch;
 use crate::node::{LabNode, MachineSpec};
 use crate::process::LabOutput;
 use crate::scratch::LabDirectory;
 use crate::stop::StopSignal;
-use crate::stranger::RogueHost;
-use crate::switch::LabSwitch;
 use anyhow::{Result, bail};
 use std::path::Path;
 use std::sync::Arc;

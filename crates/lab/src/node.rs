@@ -1,14 +1,14 @@
 //! A lab machine: namespaces, a disk that survives a power failure, a network interface and a serial port.
 
 use crate::client::{LIMIT, interface_up};
-use crate::direct::DirectEnd;
-use crate::holders::AddressMonitor;
 use crate::lab::LabResources;
+use crate::measure::addresses::AddressMonitor;
 use crate::namespace::{MACHINE, Namespace};
-use crate::nullmodem::SerialEnd;
+use crate::network::direct::DirectEnd;
+use crate::network::nullmodem::SerialEnd;
+use crate::network::rogue_host::PacketCapture;
+use crate::network::switch::{LabInterface, SwitchPort};
 use crate::process::{LabOutput, LabProcess};
-use crate::stranger::PacketCapture;
-use crate::switch::{LabInterface, SwitchPort};
 use anyhow::{Context, Result, bail};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 mod disk;
-mod seen;
+mod processes;
 
-pub use seen::LabProcessInfo;
+pub use processes::LabProcessInfo;
 
 /// The specification of a machine.
 #[derive(Debug, Clone)]
@@ -280,7 +280,7 @@ impl LabNode {
     /// # Errors
     /// The machine is off.
     pub fn processes(&self) -> Result<Vec<LabProcessInfo>> {
-        seen::inside(&self.running()?.namespace)
+        processes::inside(&self.running()?.namespace)
     }
 
     /// Returns the sorted host PIDs of the running processes that match `wanted`.

@@ -7,7 +7,7 @@
 //! simulator, and need no optimisation.
 #![forbid(unsafe_code)]
 
-mod former;
+mod migration;
 mod wording;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,7 +15,7 @@ use std::fmt;
 use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
 use systole_core::{Event, Input, Moment, Output};
 use wording::{RecordedRefusals, without_wording};
 
@@ -153,8 +153,8 @@ fn is_same_decision(replayed: &Output, recorded: &Output, format: u32, line: &[u
         *cause = None;
     }
     replayed == recorded
-        || former::is_same_status(&replayed, &recorded, line)
-        || format == 1 && former::is_same_heartbeat(&replayed, &recorded)
+        || migration::is_same_status(&replayed, &recorded, line)
+        || format == 1 && migration::is_same_heartbeat(&replayed, &recorded)
 }
 
 fn decisions(turn: &RecordedTurn) -> impl Iterator<Item = &Output> {
@@ -192,13 +192,13 @@ fn next(reader: &mut impl BufRead, line: u64, bytes: &mut Vec<u8>) -> Result<Opt
 /// Parses the header, migrating an older format. The format is checked first, so a newer one gives a clear error.
 fn head(bytes: &[u8]) -> Result<RecordingEntry, ReplayError> {
     let broken = |e: serde_json::Error| damaged(1, &format!("invalid entry ({e}). {DAMAGE_ADVICE}"));
-    let line: Result<BTreeMap<String, former::RawFields>, _> = serde_json::from_slice(bytes);
+    let line: Result<BTreeMap<String, migration::RawFields>, _> = serde_json::from_slice(bytes);
     let Some(head) = line.ok().and_then(|mut line| line.remove("head")) else {
         return serde_json::from_slice(bytes).map_err(broken);
     };
     match head.get("format").and_then(|format| format.get().parse().ok()) {
         Some(FORMAT) => serde_json::from_slice(bytes).map_err(broken),
-        Some(1) => former::head(head).map_err(broken),
+        Some(1) => migration::head(head).map_err(broken),
         _ => {
             let format = head.get("format").map_or("unknown", |format| format.get());
             let program = head.get("program").map_or("unknown", |program| program.get());

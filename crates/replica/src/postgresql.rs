@@ -4,36 +4,31 @@
 //! (role.rs), so it never survives a reboot or travels with a rewind or backup.
 
 mod access;
-mod archive;
-mod audit;
-mod backup;
+mod checks;
 mod cluster;
-mod compare;
 mod conf;
 mod control;
 mod error;
 mod finding;
-mod monitor;
 mod observation;
 mod peer;
-mod preflight;
 mod primary;
 mod process;
-mod rejoin;
-mod replay;
+mod recovery;
 mod role;
 mod server;
 mod session;
 mod settings;
 mod setup;
-mod software;
 mod wal;
-mod watermark;
 
 use crate::protocol::{self, Driver, DriverReport, DriverSyncState, VerbEnvironment};
+use checks::monitor;
 use cluster::PgCluster;
 use error::{Error, Result};
 use finding::PgFinding;
+use recovery::archive;
+use recovery::rejoin;
 use std::process::ExitCode;
 
 pub fn run(name: Option<&str>, verb: &str) -> ExitCode {

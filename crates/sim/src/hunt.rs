@@ -1,10 +1,12 @@
 //! Runs many seeds on several threads, until one fails or all have passed.
 
+pub mod regression_seeds;
+
 use crate::clock::SECOND;
 use crate::fault::{InjectedCounts, SimFaultKind};
 use crate::oracle::InvariantViolation;
 use crate::run::RunReport;
-use crate::totals::RunTotals;
+use crate::run::totals::RunTotals;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use systole_sim::hunt::regression_seeds::KEPT;
 use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, line};
-use systole_sim::kept::KEPT;
 use systole_sim::scope::{FailedCase, ScopeSituation, explore};
 
 const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--pulse|--data|--ready|--outage]
@@ -37,7 +37,7 @@ fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         ["replay", file] => return systole_recording::main(file.as_ref(), env!("CARGO_PKG_VERSION")),
-        ["record", seed, node, dir] => return systole_sim::tape::main(seed, node, dir.as_ref()),
+        ["record", seed, node, dir] => return systole_sim::run::recorder::main(seed, node, dir.as_ref()),
         _ => {}
     }
     let Some((command, options)) = words.split_first() else {
@@ -105,7 +105,7 @@ fn numbers<'a>(options: &'a [&'a str], known: &[&str]) -> Result<BTreeMap<&'a st
 /// Prints the simulator's speed. It is measured in CPU time, so that other load matters little.
 fn figure() -> ExitCode {
     for (what, serial) in [("two LANs", false), ("a LAN and a serial line", true)] {
-        match systole_sim::figure::quiet(serial) {
+        match systole_sim::run::speed::quiet(serial) {
             Ok(times) => println!("two quiet nodes, keepalive 200 ms, {what}: {times:.0} times real time on one core"),
             Err(violation) => {
                 println!("{violation}");

@@ -1,10 +1,19 @@
 //! The simulated links. Frames pass through the real encoder, the active faults, and the real decoder.
 
+pub(crate) mod arp_probe;
+pub(crate) mod decode_cache;
+pub(crate) mod environment;
+pub(crate) mod frame;
+mod host_probe;
+pub(crate) mod ping_nodes;
+pub(crate) mod rejected;
+pub(crate) mod serial;
+
 use crate::clock::MS;
+use crate::network::frame::InFlightFrame;
+use crate::network::serial::SimSerialQueue;
 use crate::node::QueuedInput;
-use crate::parcel::InFlightFrame;
 use crate::run::nanos;
-use crate::serial::SimSerialQueue;
 use crate::world::{ScheduledEvent, SimWorld};
 use systole_core::{Input, LinkName, Message, MessageBody};
 use systole_wire::{DigestMethod, KeyRing, MessageStamp, message};

@@ -1,13 +1,19 @@
 //! The state of one simulated node: its disk, its clock, and both daemon processes.
 
-use crate::agents::SimResource;
-use crate::brain::NodeLogic;
+pub mod agents;
+mod jobs;
+pub(crate) mod leaders;
+pub mod logic;
+mod services;
+
 use crate::clock::DriftingClock;
-use crate::outside::NodeEnvironment;
-use crate::parcel::InFlightFrame;
-use crate::refused::KnownSources;
+use crate::network::environment::NodeEnvironment;
+use crate::network::frame::InFlightFrame;
+use crate::network::rejected::KnownSources;
+use crate::node::agents::SimResource;
+use crate::node::logic::NodeLogic;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::right::GrantRecords;
+use systole_core::replica::grant::GrantRecords;
 use systole_core::{
     ClusterSettings, Generation, GroupId, Input, LeaderState, MaintenanceRecord, Message, Moment, NodeName,
     QuorumRecord, Sequence,

@@ -1,38 +1,31 @@
 //! The oracle, which checks invariants against the actual state and the frames actually delivered, not against what
 //! nodes believe. See run.rs for the liveness checks that need all faults repaired.
 
-mod answers;
 mod beats;
-mod clients;
+mod claims;
+mod commands;
 mod differential;
-mod doubled;
 mod early;
-pub(crate) mod endings;
-mod fine;
-mod gifts;
+pub(crate) mod final_checks;
 mod invariant;
-mod leaving;
-mod led;
+mod jobs;
 mod links;
-mod maintained;
 mod numbers;
+mod observations;
 pub(crate) mod outage;
-mod placed;
-mod reach;
+mod placement;
+mod quorum;
 pub(crate) mod ready;
-mod sleepers;
+mod reported_health;
+mod shutdown;
+mod split_brain;
 mod starts;
-mod unserved;
-mod votes;
-mod warm;
-mod watch;
-mod words;
-mod work;
 
-pub(crate) use doubled::ActualHolder;
-use doubled::ObservedSplitBrain;
 pub use invariant::{Invariant, InvariantViolation};
 use numbers::SequenceMap;
+use placement::manual;
+pub(crate) use split_brain::ActualHolder;
+use split_brain::ObservedSplitBrain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use systole_core::{
@@ -95,11 +88,11 @@ pub struct InvariantOracle {
     /// When a clone of each node last sent a heartbeat.
     pub(crate) cloned_at: Vec<Option<u64>>,
     /// The groups that an operator has moved.
-    pub(crate) placed: BTreeMap<usize, placed::ManualPlacement>,
+    pub(crate) placed: BTreeMap<usize, manual::ManualPlacement>,
     /// The groups that were handed over to their active node, and whether by a switchover.
     pub(crate) given: BTreeMap<usize, bool>,
-    pub(crate) words: Vec<words::ClaimHistory>,
-    pub(crate) watches: Vec<watch::NodeObservations>,
+    pub(crate) words: Vec<claims::ClaimHistory>,
+    pub(crate) watches: Vec<observations::NodeObservations>,
     /// The number of status requests that the oracle has made.
     statuses: u64,
     answered: u64,
@@ -127,8 +120,8 @@ impl InvariantOracle {
             cloned_at: vec![None; nodes],
             placed: BTreeMap::new(),
             given: BTreeMap::new(),
-            words: vec![words::ClaimHistory::default(); nodes],
-            watches: vec![watch::NodeObservations::default(); nodes],
+            words: vec![claims::ClaimHistory::default(); nodes],
+            watches: vec![observations::NodeObservations::default(); nodes],
             statuses: 0,
             answered: 0,
             compared: 0,
@@ -216,8 +209,8 @@ impl InvariantOracle {
             self.doubted[node][other] = self.doubted[node][other].max(number);
         }
         self.latest[node].fill_with(Default::default);
-        self.words[node] = words::ClaimHistory::default();
-        self.watches[node] = watch::NodeObservations::default();
+        self.words[node] = claims::ClaimHistory::default();
+        self.watches[node] = observations::NodeObservations::default();
     }
 
     /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.

@@ -6,7 +6,7 @@ use crate::network::SimLinkKind;
 use crate::random::SeededRandom;
 use std::time::Duration;
 use systole_core::level::LevelLimit;
-use systole_core::right::ReplicaSettings;
+use systole_core::replica::grant::ReplicaSettings;
 use systole_core::{
     ArpProbeMode, ClusterSettings, Failback, GroupId, GroupSettings, LinkName, NodeName, QuorumSettings, RetryLimit,
     ThirdVoter, Timing,

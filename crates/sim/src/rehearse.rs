@@ -2,29 +2,29 @@
 //! level. All figures describe the actual state of the simulated world, not what the nodes believe.
 
 mod catalogue;
-mod kinds;
+mod describe;
 mod level;
 mod pairs;
+mod representatives;
 mod situation;
-mod telling;
 mod trial;
 
-use crate::chronicle::RunLog;
 use crate::clock::{MS, SECOND};
 use crate::plan::ClusterPlan;
 use crate::run::nanos;
 use crate::scenario::StoryLine;
-use crate::scenario::telling::lines as telling_lines;
+use crate::scenario::timeline::lines as telling_lines;
 use crate::script::{SimAction, TimedAction};
 use crate::world::SimWorld;
+use crate::world::run_log::RunLog;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use thiserror::Error;
 
 pub use catalogue::{IncidentKind, RehearsedIncident};
+pub use describe::{describe_outcome, span};
 pub use level::{LevelProposal, RehearsedLevel, proposal};
 pub use pairs::{FaultPair, PairSummary};
-pub use telling::{describe_outcome, span};
 pub use trial::{GroupLocation, GroupOutcome, IncidentResult};
 
 /// The longest time for which two nodes may hold a group during a handover. Anything longer is a split brain.
@@ -36,7 +36,7 @@ pub struct RehearsalCluster {
     world: SimWorld,
     /// The nodes that run at least one group.
     pub owners: Vec<usize>,
-    cast: kinds::GroupRepresentatives,
+    cast: representatives::GroupRepresentatives,
 }
 
 /// One run of a situation.
@@ -63,7 +63,7 @@ impl RehearsalCluster {
     /// # Errors
     /// A group is not running by then.
     pub fn start(plan: ClusterPlan) -> Result<RehearsalCluster, NeverServed> {
-        let (timing, cast) = (plan.timing(), kinds::GroupRepresentatives::whole(&plan));
+        let (timing, cast) = (plan.timing(), representatives::GroupRepresentatives::whole(&plan));
         let mut world = SimWorld::new(plan, 1, false);
         (world.judged, world.rehearses) = (false, true);
         (world.in_order, world.idle.enabled) = (true, true);

@@ -1,17 +1,21 @@
 //! Runs one script: applies its actions at their times, then makes the final checks.
 
+pub mod recorder;
+pub mod speed;
+pub mod totals;
+
 use crate::clock::{MS, SECOND};
 use crate::fault::{InjectedCounts, SimFaultKind};
-use crate::misfortune::{
+use crate::generate::{
     generate_data, generate_half_broken, generate_harmless, generate_host_probe, generate_interruption, generate_script,
 };
-use crate::oracle::{Invariant, InvariantViolation, endings, outage, ready};
+use crate::oracle::{Invariant, InvariantViolation, final_checks, outage, ready};
+use crate::run::recorder::NodeRecorder;
+use crate::run::totals::RunTotals;
 use crate::script::{ScriptEnding, SimScript};
-use crate::tape::NodeRecorder;
-use crate::totals::RunTotals;
 use crate::world::{SimWorld, TraceLine};
 use std::time::Duration;
-use systole_core::record::RecordingEntry;
+use systole_core::api::record::RecordingEntry;
 use systole_core::{ClusterRequest, GroupCondition};
 
 /// The longest time for which an agent or a retry delay outlasts the repair of all faults.
@@ -200,12 +204,16 @@ pub(crate) fn apply_script(world: &mut SimWorld, script: &SimScript) -> Result<(
             if !world.restarts {
                 return Ok(());
             }
-            endings::hand_over(world)?;
+            final_checks::hand_over(world)?;
             at_rest(world)?;
             // If the wall clock was set back, a restart revives an old maintenance for a few seconds.
             await_end_of_maintenance(world)?;
             world.demand_majority()?;
-            if world.plan.has_automatic_failover() { endings::lose_one(world) } else { endings::lose_some(world) }
+            if world.plan.has_automatic_failover() {
+                final_checks::lose_one(world)
+            } else {
+                final_checks::lose_some(world)
+            }
         }
     }
 }

@@ -4,14 +4,14 @@
 mod details;
 mod files;
 mod story;
-pub(crate) mod telling;
+pub(crate) mod timeline;
 
-use crate::chronicle::RunLog;
 use crate::oracle::InvariantViolation;
 use crate::plan::ClusterPlan;
 use crate::run::apply_script;
 use crate::script::SimScript;
 use crate::world::SimWorld;
+use crate::world::run_log::RunLog;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -102,7 +102,7 @@ impl SimScenario {
         let script = SimScript { dice: self.story.dice, plan: self.plan.clone(), acts, ending: self.story.ending };
         let violation = apply_script(&mut world, &script).err();
         let chronicle = world.chronicle.take().unwrap_or_default();
-        let told = telling::render(self, &chronicle, world.now, violation.as_ref());
+        let told = timeline::render(self, &chronicle, world.now, violation.as_ref());
         ScenarioResult { told, violation, chronicle, end: world.now }
     }
 }

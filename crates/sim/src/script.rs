@@ -1,18 +1,18 @@
 //! Scripts: a cluster and the timed actions applied to it. Seeds, stories and rehearsals all produce actions as plain
-//! values, so that they can be printed and shrunk. See acting.rs for their effects.
+//! values, so that they can be printed and shrunk. See actions.rs for their effects.
 
 mod error;
 mod faults;
+mod lasting_fault;
 mod text;
-mod trouble;
 
 use crate::fault::SimFaultKind;
 use crate::plan::ClusterPlan;
 use systole_core::ClusterRequest;
 
 pub use error::ScriptError;
+pub use lasting_fault::{LastingFault, SimAgentFault, SimFenceFault, SimWitnessFault};
 pub use text::{ScriptLineError, format_actions, read};
-pub use trouble::{LastingFault, SimAgentFault, SimFenceFault, SimWitnessFault};
 
 /// A cluster, a random seed, and actions in chronological order.
 #[derive(Debug, Clone)]

@@ -1,34 +1,39 @@
 //! The state of a simulation: time, nodes, links and pending events. The cores are driven only through their inputs and
-//! outputs. See passing.rs for the event loop.
+//! outputs. See event_loop.rs for the event loop.
 
-mod happening;
+mod event;
+mod event_loop;
 mod idle;
+mod outputs;
+mod queue;
+pub mod run_log;
 
-pub(crate) use happening::ScheduledEvent;
+pub(crate) use event::ScheduledEvent;
 
-use crate::acting::copies::ReplicatedData;
-use crate::acting::witness::SimWitness;
-use crate::acting::{RecordedResponses, rhythm::PeriodicFault};
-use crate::agents::SimResource;
-use crate::brain::NodeLogic;
-use crate::chronicle::RunLog;
+use crate::actions::RecordedResponses;
+use crate::actions::periodic::PeriodicFault;
+use crate::actions::replication::ReplicatedData;
+use crate::actions::witness::SimWitness;
 use crate::clock::{DriftingClock, MS, SECOND};
 use crate::fault::InjectedCounts;
-use crate::hosts::SimPingNode;
-use crate::leaders::LeaderElection;
+use crate::network::decode_cache::DecodeCache;
+use crate::network::environment::NodeEnvironment;
+use crate::network::frame::MessageShape;
+use crate::network::ping_nodes::SimPingNode;
+use crate::network::rejected::KnownSources;
 use crate::network::{self, CapturedFrame, FrameFate, LinkDirection, NetworkConditions, SimLinkKind};
+use crate::node::agents::SimResource;
+use crate::node::leaders::LeaderElection;
+use crate::node::logic::NodeLogic;
 use crate::node::{DiskFaultCounts, SimDisk, SimNode};
 use crate::oracle::InvariantOracle;
-use crate::outside::NodeEnvironment;
-use crate::parcel::MessageShape;
 use crate::plan::ClusterPlan;
-use crate::queue::EventQueue;
 use crate::random::SeededRandom;
-use crate::reader::DecodeCache;
-use crate::refused::KnownSources;
+use crate::run::recorder::NodeRecorder;
+use crate::run::totals::{GroupTally, RunTotals};
 use crate::script::SimFenceFault;
-use crate::tape::NodeRecorder;
-use crate::totals::{GroupTally, RunTotals};
+use crate::world::queue::EventQueue;
+use crate::world::run_log::RunLog;
 use idle::IdleTracker;
 use std::collections::VecDeque;
 use std::sync::Arc;

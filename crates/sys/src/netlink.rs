@@ -6,20 +6,20 @@ mod address;
 mod encode;
 mod link;
 mod neighbour;
+mod next_hop;
 mod renewals;
 mod route;
 mod socket;
-mod sourced;
+mod source_route;
 mod tables;
 mod watch;
-mod way;
 
 pub use address::{AddOutcome, AssignedAddress, FOREVER, InterfaceAddress, RemoveOutcome};
 pub use link::Interface;
-pub use sourced::SourceRoute;
+pub use next_hop::NextHop;
+pub use source_route::SourceRoute;
 pub use tables::NftTables;
 pub use watch::{KernelEvent, NetlinkWatch, events};
-pub use way::NextHop;
 
 use rustix::io::Errno;
 use socket::{NetlinkPayload, NetlinkRequest, NetlinkSocket};

@@ -1,9 +1,9 @@
 //! Finds out which host has an address, by ARP probes (RFC 5227) and neighbour solicitations (RFC 4862).
 
 mod filter;
-mod stand_in;
+mod ndp_proxy;
 
-pub use stand_in::NdpProxy;
+pub use ndp_proxy::NdpProxy;
 
 use crate::announce::{ETH_P_ARP, ETH_P_IPV6, frames, link_address, packet_socket};
 use crate::netlink::Interface;

@@ -1,14 +1,14 @@
 //! UDP heartbeat links (broadcast, multicast and unicast), each bound to one interface.
 
 mod batch;
-mod caller;
+mod client;
 mod open;
 mod receive;
-mod refusals;
+mod unreachable;
 
 pub use batch::DatagramBatch;
-pub use caller::UdpClient;
-pub use refusals::OpenPort;
+pub use client::UdpClient;
+pub use unreachable::OpenPort;
 
 use crate::wait;
 use rustix::io::Errno;
@@ -148,7 +148,7 @@ impl UdpLink {
 
     /// Whether an ICMP port unreachable has arrived on this unicast link since the last call.
     pub fn was_refused(&self) -> bool {
-        self.refusals && refusals::take(&self.sender)
+        self.refusals && unreachable::take(&self.sender)
     }
 
     fn new(receiver: socket2::Socket, sender: socket2::Socket, to: SocketAddr) -> UdpLink {
@@ -159,7 +159,7 @@ impl UdpLink {
     fn unicast(device: &str, to: SocketAddr, any: SocketAddr) -> io::Result<UdpLink> {
         let receiver = open::receiver(device, any, open::PortSharing::AddressAndPort)?;
         let sender = open::sender(device, to)?;
-        let refusals = refusals::enable_error_queue(&sender, to)?;
+        let refusals = unreachable::enable_error_queue(&sender, to)?;
         Ok(UdpLink { refusals, ..UdpLink::new(receiver, sender, to) })
     }
 }

@@ -1,10 +1,10 @@
 //! The kernel watchdog, which reboots the host unless its open device is written to regularly.
 
 mod driver;
-mod look;
+pub mod inspect;
 
 pub use driver::{can_be_loaded, load};
-pub use look::inspect;
+pub use inspect::inspect;
 
 use rustix::fs::OFlags;
 use rustix::ioctl::{Getter, Opcode, Updater, ioctl, opcode};

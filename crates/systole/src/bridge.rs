@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_config::{Configuration, KeySummary, LogTarget};
+use systole_core::api::record::RecordingEntry;
 use systole_core::observer::SavedPeriods;
-use systole_core::record::RecordingEntry;
-use systole_core::right::{GrantRecord, ReplicaInstruction};
+use systole_core::replica::grant::{GrantRecord, ReplicaInstruction};
 use systole_core::{
     ChallengeStep, ClusterResponse, Event, Generation, GroupCondition, GroupDecision, GroupId, Input, Job, LinkName,
     MaintenanceRecord, Message, MessageBody, NewStoreEntry, NodeName, ObservedGaps, QuorumRecord, RequestId, Sequence,

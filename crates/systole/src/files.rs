@@ -3,7 +3,7 @@
 
 pub mod keys;
 
-use crate::machine::surroundings;
+use crate::machine::host_facts;
 use crate::paths::Paths;
 use crate::state::accepted;
 use keys::wire_keys;
@@ -37,7 +37,7 @@ pub enum LoadError {
 
 /// Loads the configuration, and falls back to the last valid one if it has errors.
 pub fn load(paths: &Paths) -> LoadOutcome {
-    let sources = surroundings::sources(paths);
+    let sources = host_facts::sources(paths);
     let (found, files) = parse_sources(paths, sources.clone());
     // An administrator who removed all three files wants no node here.
     let begun = paths.config_dir.is_some() || paths.missing_configuration().is_none();
@@ -66,7 +66,7 @@ pub fn load(paths: &Paths) -> LoadOutcome {
 }
 
 fn parse_sources(paths: &Paths, sources: ConfigSources) -> (Vec<Diagnostic>, Result<LoadedConfig, LoadError>) {
-    let reading = systole_config::read(&sources, &surroundings::gather_facts(paths, &sources));
+    let reading = systole_config::read(&sources, &host_facts::gather_facts(paths, &sources));
     let files = match (reading.configuration, reading.authkeys) {
         (Some(configuration), Some(authkeys)) => wire_keys(&authkeys)
             .map(|keys| LoadedConfig { configuration, keys, sources, instead: None })

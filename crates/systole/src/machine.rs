@@ -1,11 +1,11 @@
 //! Inspects the local host through /proc, /sys and /etc.
 
-pub mod family;
+pub mod host_facts;
 pub mod listening;
 pub mod manager;
+pub mod processes;
 pub mod running;
 pub mod scripts;
-pub mod surroundings;
 
 /// Returns random bytes from the kernel.
 ///

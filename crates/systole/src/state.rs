@@ -6,18 +6,18 @@ pub mod accepted;
 pub mod addresses;
 mod disk;
 pub mod fences;
-mod forms;
-mod keep;
-mod load;
-pub mod pauses;
+mod formats;
+pub mod gaps;
+pub mod grants;
+pub(crate) mod load;
+pub mod maintenance;
 pub mod peers;
-pub mod rights;
+mod persist;
 pub mod rule;
-pub mod silences;
 
 pub use disk::{DiskDirectory, StateDisk};
-pub use keep::{PersistentState, save};
 pub use load::load;
+pub use persist::{PersistentState, save};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;

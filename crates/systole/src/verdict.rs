@@ -1,14 +1,14 @@
 //! Derives the list of problems from a status, worst first, and the resulting exit status.
 
+pub mod availability;
 pub mod detection;
 pub mod failover;
-pub mod found;
+pub mod findings;
 mod group;
 pub mod maintenance;
 mod node;
+pub mod quorum;
 pub mod safeguards;
-pub mod stands;
-pub mod voices;
 
 use crate::exit;
 use crate::time::span;

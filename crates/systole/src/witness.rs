@@ -1,15 +1,15 @@
 //! The witness daemon: one thread that responds to the heartbeats of up to a thousand pairs. It persists only write
 //! grants. The voting rules are in the core.
 
-mod book;
-pub mod duties;
+pub mod configs;
+mod grants;
 mod pairs;
 
 use crate::paths::Paths;
 use crate::protocol::{ControlResponse, REQUEST_MAX, lines, refused};
 use crate::socket;
 use anyhow::Context;
-use duties::PairConfigs;
+use configs::PairConfigs;
 use pairs::ServedPairs;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

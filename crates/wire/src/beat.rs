@@ -14,7 +14,7 @@
 //! | `o=MISSES[/ID+][/ID-]...` | 4 | whether the peer's heartbeats are missing, and which neighbours answer |
 //! | `m=NUMBER/LEFT/ECHO/WHY[/GROUP]...` | 4 | maintenance |
 //! | `v=VOTE` | 5, extended in 7 | quorum vote (beat/vote.rs) |
-//! | `c=COPY` | 6 | write grant (beat/copy.rs); repeatable |
+//! | `c=COPY` | 6 | write grant (beat/grant.rs); repeatable |
 //! | `h=NODE/GEN/SEQ` | 1 | acknowledgement; repeatable |
 //! | `g=ID/STATE/EPOCH/FITNESS[/TO]` | 1 | claim on a group; repeatable |
 //!
@@ -24,12 +24,12 @@
 //! A sender uses the lowest version that can express its heartbeat, so that older releases understand it. Unknown items
 //! and parts are skipped in a newer version, and make the frame invalid in a known one.
 
-mod copy;
+mod grant;
 pub(crate) mod replica;
 mod vote;
 
 use crate::reject::DecodeError;
-use systole_core::beat::{
+use systole_core::message::beat::{
     BEAT_VERSION, BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_REPLICAS, BEAT_WITH_RESTART, BEAT_WITH_VOTE,
     MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX,
 };
@@ -97,7 +97,7 @@ pub(crate) fn encode(beat: &Beat) -> String {
         push_maintenance(&mut out, pause);
     }
     beat.vote.iter().for_each(|word| vote::push(&mut out, word, beat.version));
-    beat.copies.iter().for_each(|word| copy::push(&mut out, word));
+    beat.copies.iter().for_each(|word| grant::push(&mut out, word));
     for hears in &beat.acks {
         out.extend([" h=", hears.node.as_str(), "/"]);
         push_hex(&mut out, hears.generation.0);
@@ -220,7 +220,7 @@ fn parse(text: &str) -> Option<Beat> {
             "m" if version >= BEAT_WITH_NEIGHBOURS => once(&mut maintenance, parse_maintenance(value, version)?)?,
             "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
             "c" if version >= BEAT_WITH_REPLICAS && copies.len() < CLAIMS_MAX => {
-                copies.push(copy::parse(value, version)?)
+                copies.push(grant::parse(value, version)?)
             }
             "h" if hears.len() < HEARS_MAX => hears.push(parse_hears(value, version)?),
             "g" if claims.len() < CLAIMS_MAX => claims.push(parse_claim(value, version)?),

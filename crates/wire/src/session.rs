@@ -7,8 +7,8 @@
 //! - **Replay protection.** An acknowledgement counts only if its sender has echoed this node's random session ID.
 //!   Without the echo, the core sees a live peer that acknowledges nothing, as on a one-way link.
 
-mod hearing;
-mod speaking;
+mod receive;
+mod send;
 
 use crate::auth::DigestMethod;
 use crate::datagram::decode_datagram;
@@ -22,8 +22,8 @@ use crate::sealed::{self, CipherCache, SealedHeader};
 use crate::serial::TextStream;
 use crate::verified::Verified;
 use crate::{remarks, text};
-use hearing::PeerSessions;
-use speaking::{BeatTemplate, SentNumbers};
+use receive::PeerSessions;
+use send::{BeatTemplate, SentNumbers};
 use systole_core::observer::ObserverRemarks;
 use systole_core::{Message, NodeName};
 

@@ -1,12 +1,12 @@
 //! Generates core inputs from fuzz bytes. Names, generations, sequence numbers and claims are usually plausible, but
 //! not always.
 
-use super::copies;
-use super::scene::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
-use super::watch::OutputChecker;
+use super::{replicas};
+use super::clusters::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
+use super::invariants::{OutputChecker};
 use arbitrary::{Result, Unstructured};
 use systole_core::message::Hold;
-use systole_core::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
+use systole_core::quorum::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
 use systole_core::{
     Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
     JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power,
@@ -22,7 +22,7 @@ const HOLDS: [Hold; 4] = [Hold::None, Hold::Local, Hold::Foreign, Hold::All];
 /// Generates the next input.
 pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -> Result<Input> {
     Ok(match bytes.int_in_range(0..=17)? {
-        16 | 17 => copies::input(bytes, watch)?,
+        16 | 17 => replicas::input(bytes, watch)?,
         0..=7 => Input::Heard { link: link(bytes)?, message: message(bytes, cluster, watch)? },
         8 => Input::LinkChanged { link: link(bytes)?, open: bytes.arbitrary()?, why: info(bytes)? },
         9 => Input::CarrierChanged { interface: link(bytes)?.0.as_ref().to_owned(), carrier: bytes.arbitrary()? },
@@ -275,8 +275,8 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         outlook: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
-        copies: copies::words(bytes)?,
-        replicas: copies::reports(bytes)?,
+        copies: replicas::words(bytes)?,
+        replicas: replicas::reports(bytes)?,
         hears,
         claims,
     })

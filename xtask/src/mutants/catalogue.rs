@@ -5,7 +5,7 @@
 //! ```text
 //! mutant: verdict-early
 //! breaks: a peer is dead a keepalive before its dead time is over
-//! file: crates/core/src/peer/hearing.rs
+//! file: crates/core/src/peer/receive.rs
 //! at: if «silence >= limit» {
 //! new: silence + timing.keepalive() >= limit
 //! ```

@@ -2,15 +2,15 @@
 //! simulator's invariants run first, which shows what they miss.
 
 pub mod catalogue;
-mod graft;
-mod trial;
+mod inject;
+mod runner;
 
 use anyhow::{Context, Result, bail};
 use catalogue::{Mutant, MutantCheck};
+use runner::{GUARD, MutantBudget, MutantRunner};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Instant;
-use trial::{GUARD, MutantBudget, MutantRunner};
 
 /// The directory of the catalogue.
 pub const DIRECTORY: &str = "xtask/mutants";
@@ -34,7 +34,7 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     }
     let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from);
     let copy = target.join("mutants");
-    graft::make(root, &copy, &mutants)?;
+    inject::make(root, &copy, &mutants)?;
     let chosen = |m: &Mutant| !m.name.starts_with(SILENT_GUARD) && (names.is_empty() || names.contains(&m.name));
     let rules = words.iter().any(|word| word == "--rules");
     let court = MutantRunner::build(&copy, budget, rules)?;

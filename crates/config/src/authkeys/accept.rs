@@ -3,8 +3,8 @@
 use super::lines::{AuthkeysParser, at, number};
 use crate::diagnostic::Severity;
 use crate::suggest::nearest;
-use crate::tokens::ExtensionLine;
-use crate::words::SourceWord;
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::SourceWord;
 
 pub(super) const ACCEPT: &str = "accept";
 pub(super) const NEXT: &str = "next";

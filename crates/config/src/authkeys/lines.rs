@@ -2,13 +2,13 @@
 //! and keywords from the file.
 
 use super::accept::{WORDS, is_extension};
-use super::verdict::{Keyring, audit_keys, is_label};
+use super::audit::{Keyring, audit_keys, is_label};
 use super::{AuthKey, AuthKeys, AuthMethod};
 use crate::diagnostic::{Diagnostic, FileKind, Severity, SourceLocation, SourceText, too_many};
-use crate::sources::SourceFile;
 use crate::suggest::nearest;
-use crate::tokens::ExtensionLine;
-use crate::words::{SourceWord, blank, lines, words};
+use crate::syntax::sources::SourceFile;
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::{SourceWord, blank, lines, words};
 use std::ops::Range;
 use zeroize::Zeroizing;
 
@@ -95,7 +95,7 @@ fn mask(line: &[u8]) -> String {
         }
         shown = word.span.end;
     }
-    let mut text = crate::words::printable(line.get(..shown).unwrap_or_default());
+    let mut text = crate::syntax::words::printable(line.get(..shown).unwrap_or_default());
     if line.get(shown..).is_some_and(|rest| !rest.trim_ascii().is_empty()) {
         text.push_str(if shown == 0 { "***" } else { " ***" });
     }

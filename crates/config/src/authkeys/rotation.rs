@@ -5,10 +5,10 @@
 use super::lines::number;
 use super::{AuthKey, AuthKeys, parse};
 use crate::diagnostic::{Diagnostic, FileKind, Severity};
-use crate::sources::SourceFile;
-use crate::text;
-use crate::tokens::ExtensionLine;
-use crate::words::{blank, lines};
+use crate::syntax::encoding;
+use crate::syntax::sources::SourceFile;
+use crate::syntax::tokens::ExtensionLine;
+use crate::syntax::words::{blank, lines};
 use zeroize::Zeroizing;
 
 type Text = Zeroizing<Vec<u8>>;
@@ -44,7 +44,7 @@ impl KeyRotation {
     /// Returns the first error in the file.
     pub fn of(file: &SourceFile, my_uid: u32) -> Result<KeyRotation, RotationError> {
         let mut found: Vec<Diagnostic> = Vec::new();
-        let plain = text::plain(file, FileKind::Authkeys, &mut found);
+        let plain = encoding::plain(file, FileKind::Authkeys, &mut found);
         let read = plain.and_then(|file| Some(KeyRotation { keys: parse(&file, my_uid, &mut found)?, file }));
         let first = found.into_iter().find(|found| found.severity == Severity::Error);
         read.ok_or_else(|| first.map_or(RotationError::NoKey, |error| RotationError::Invalid(error.into())))
@@ -56,8 +56,9 @@ impl KeyRotation {
     /// The line is not a valid key line.
     pub fn parse_key_line(line: &[u8]) -> Result<AuthKey, RotationError> {
         let file = |text: Vec<u8>| SourceFile { path: "the line".into(), text: text.into(), mode: 0o600, uid: 0 };
-        let line =
-            text::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new()).ok_or(RotationError::NotText)?.text;
+        let line = encoding::plain(&file(line.to_vec()), FileKind::Authkeys, &mut Vec::new())
+            .ok_or(RotationError::NotText)?
+            .text;
         let index = lines(&line).find_map(|line| key_number(line.bytes)).ok_or(RotationError::NoKeyNumber)?;
         let line = line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&line);
         let rotation = KeyRotation::of(&file([format!("auth {index}\n").as_bytes(), line].concat()), 0)?;

@@ -2,7 +2,7 @@
 
 mod device;
 mod error;
-mod hide;
+pub(crate) mod hide;
 mod http;
 mod options;
 mod plug;
@@ -16,8 +16,8 @@ pub use http::is_header;
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration;
-use crate::tokens::{ExtensionLine, SettingToken};
-use crate::words::{SourceLine, SourceWord, blank, words};
+use crate::syntax::tokens::{ExtensionLine, SettingToken};
+use crate::syntax::words::{SourceLine, SourceWord, blank, words};
 use error::FenceSyntaxError;
 use options::FenceOptions;
 use std::ops::{Range, RangeInclusive};

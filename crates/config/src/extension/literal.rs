@@ -1,8 +1,8 @@
 //! Handles the free-text values `follow=`, `check=` and `expect=`, in which a comma or quote may be intentional.
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::tokens::{SettingToken, name_and_value};
-use crate::words::SourceWord;
+use crate::syntax::tokens::{SettingToken, name_and_value};
+use crate::syntax::words::SourceWord;
 
 /// Returns the token's value. In free text, an ambiguous comma or quote is kept, with a warning.
 pub(super) fn word(page: SourceText<'_>, token: &SettingToken, found: &mut Vec<Diagnostic>) -> SourceWord {

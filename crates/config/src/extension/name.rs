@@ -2,8 +2,8 @@
 
 use super::table::{self, SettingScope};
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::tokens::{Quotes, SettingToken};
-use crate::words::SourceWord;
+use crate::syntax::tokens::{Quotes, SettingToken};
+use crate::syntax::words::SourceWord;
 use std::iter::Peekable;
 use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 

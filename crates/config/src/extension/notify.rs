@@ -5,8 +5,8 @@ mod hook;
 pub use hook::{Webhook, WebhookFormat};
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::tokens::SettingToken;
-use crate::words::SourceWord;
+use crate::syntax::tokens::SettingToken;
+use crate::syntax::words::SourceWord;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -222,7 +222,7 @@ mod tests {
     fn no_diagnostic_shows_a_hook() {
         let text = b"#@ notify https://x/secret gotify=https://x/secret ftp://x/secret";
         let page = SourceText { file: crate::diagnostic::FileKind::HaCf, path: "ha.cf".as_ref(), text };
-        let line = crate::words::lines(text).find_map(crate::tokens::ExtensionLine::of);
+        let line = crate::syntax::words::lines(text).find_map(crate::syntax::tokens::ExtensionLine::of);
         let mut found = Vec::new();
         assert_eq!(line.map(|line| ha_cf(page, &line.tokens[0].word, &line.tokens[1..], &[], &mut found)), Some(None));
         assert!(found.len() == 2 && !format!("{found:?}").contains("secret"), "{found:?}");

@@ -4,9 +4,9 @@
 use super::table::{self, Extension, SettingScope};
 use super::unknown;
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
+use crate::service_options::{self, ServiceOptions, SettingError};
 use crate::suggest::nearest;
-use crate::watching::{self, ServiceOptions, SettingError};
-use crate::words::{SourceWord, Spanned};
+use crate::syntax::words::{SourceWord, Spanned};
 use systole_core::RetryLimit;
 
 /// The operations that `#@ timeout` accepts.
@@ -123,7 +123,7 @@ pub(super) fn resource(
 
 /// Rejects `expect=` if the health check reads no HTTP response.
 fn check_expect(page: SourceText<'_>, first: &SourceWord, watching: &ServiceOptions, found: &mut Vec<Diagnostic>) {
-    let reads = matches!(watching.check, None | Some(watching::CheckSpec::Http(_)));
+    let reads = matches!(watching.check, None | Some(service_options::CheckSpec::Http(_)));
     if watching.expect.is_some() && !reads {
         let message = "`expect=` requires an HTTP health check: check=http://...";
         found.push(page.at(Severity::Error, "expect-without-page", &first.span, message));
@@ -137,16 +137,16 @@ fn set(
     retries: &mut Option<RetryLimit>,
 ) -> Result<(), SettingError> {
     match word {
-        "monitor" => watching.monitor = Some(watching::monitor(value)?),
-        "timeout" => watching.timeout = Some(watching::time(value)?),
-        "start" => watching.start = Some(watching::time(value)?),
-        "stop" => watching.stop = Some(watching::time(value)?),
-        "retries" => *retries = Some(watching::retries(value)?),
-        "check" => watching.check = Some(watching::check(value)?),
-        "warm" => watching.warm = Some(watching::yes_or_no(value)?),
-        "alone" => watching.alone = Some(watching::yes_or_no(value)?),
-        "expect" => watching.expect = Some(watching::expect(value)?),
-        _ => watching.stop_fail = Some(watching::stop_fail(value)?),
+        "monitor" => watching.monitor = Some(service_options::monitor(value)?),
+        "timeout" => watching.timeout = Some(service_options::time(value)?),
+        "start" => watching.start = Some(service_options::time(value)?),
+        "stop" => watching.stop = Some(service_options::time(value)?),
+        "retries" => *retries = Some(service_options::retries(value)?),
+        "check" => watching.check = Some(service_options::check(value)?),
+        "warm" => watching.warm = Some(service_options::yes_or_no(value)?),
+        "alone" => watching.alone = Some(service_options::yes_or_no(value)?),
+        "expect" => watching.expect = Some(service_options::expect(value)?),
+        _ => watching.stop_fail = Some(service_options::stop_fail(value)?),
     }
     Ok(())
 }

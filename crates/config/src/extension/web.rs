@@ -1,7 +1,7 @@
 //! Parses `#@ web`: the listen addresses of the status page.
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::words::SourceWord;
+use crate::syntax::words::SourceWord;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The default port.

@@ -6,7 +6,7 @@ mod hosts;
 pub use etcd::EtcdConfig;
 
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::words::{SourceWord, Spanned};
+use crate::syntax::words::{SourceWord, Spanned};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};

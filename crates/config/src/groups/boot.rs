@@ -3,7 +3,7 @@
 use super::GroupBuilder;
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::Severity;
-use crate::services;
+use crate::host_facts::service_names;
 use std::ops::Range;
 
 impl GroupBuilder<'_> {
@@ -14,7 +14,7 @@ impl GroupBuilder<'_> {
         // An enabled socket or path unit starts its service on demand.
         let base = |unit: &str| unit.strip_suffix(".socket").or(unit.strip_suffix(".path")).unwrap_or(unit).to_owned();
         let enabled = self.around.enabled_units.iter().map(|unit| catalogue.own_name(unit));
-        let hit: Vec<&str> = enabled.filter(|unit| services::same(&base(unit), own)).collect();
+        let hit: Vec<&str> = enabled.filter(|unit| service_names::same(&base(unit), own)).collect();
         let Some(first) = hit.first() else { return };
         let also = if *first == name { String::new() } else { format!(" (as `{}`)", hit.join("`, `")) };
         let message = format!("`{name}` is enabled at boot{also}, but only Systole should start it");

@@ -5,7 +5,7 @@ use crate::address::AddressSpec;
 use crate::configuration::Resource;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
-use crate::watching::{CheckSpec, CheckUrl};
+use crate::service_options::{CheckSpec, CheckUrl};
 use std::net::IpAddr;
 
 /// Patroni endpoints whose result depends on the node's role.

@@ -1,7 +1,7 @@
 //! Detects group names that collide with another group.
 
 use super::GroupBuilder;
-use crate::called::by_resource;
+use crate::configuration::aliases::by_resource;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
 

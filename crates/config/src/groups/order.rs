@@ -1,9 +1,9 @@
 //! Parses `nodes=`: the nodes that may run a group, in order of preference.
 
 use super::GroupBuilder;
+use crate::checks::nodes;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
-use crate::nodes;
 use systole_core::NodeName;
 
 impl GroupBuilder<'_> {

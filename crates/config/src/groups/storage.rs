@@ -1,14 +1,14 @@
 //! Classifies a group's storage, and warns about databases whose data is at risk.
 
 use super::GroupBuilder;
-use super::copy::span_of;
-use super::once::{is_database, is_harmless_mount, is_in_memory, is_replicated_disk, unknown_file_system};
+use super::exclusive::{is_database, is_harmless_mount, is_in_memory, is_replicated_disk, unknown_file_system};
+use super::replica::span_of;
 use crate::configuration::Resource;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
 use std::ops::Range;
 use systole_core::level::StorageKind;
-use systole_core::right::ReplicaSettings;
+use systole_core::replica::grant::ReplicaSettings;
 
 /// Classifies a group's storage. If the group has a disk, its database is assumed to store its files there.
 pub(crate) fn of(resources: &[Resource], copy: Option<ReplicaSettings>, follows: bool) -> StorageKind {

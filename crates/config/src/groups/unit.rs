@@ -2,7 +2,7 @@
 
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
-use crate::surroundings::ResourceCatalogue;
+use crate::host_facts::ResourceCatalogue;
 use std::ops::Range;
 
 fn full(name: &str) -> String {

@@ -3,7 +3,7 @@
 use crate::configuration::{Resource, ResourceKind};
 use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::haresources::GroupEntry;
-use crate::watching::MonitorInterval;
+use crate::service_options::MonitorInterval;
 
 /// Applies a group-level `warm=` to every service. Per-resource settings override it later.
 pub(super) fn of_group(entry: &GroupEntry, resources: &mut [Resource]) {

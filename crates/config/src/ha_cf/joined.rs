@@ -6,7 +6,7 @@ use crate::address::is_interface_name;
 use crate::directives::{DIRECTIVES, Directive, ValueSyntax, directive};
 use crate::duration;
 use crate::ha_cf::values::parse_bool;
-use crate::words::SourceWord;
+use crate::syntax::words::SourceWord;
 use std::net::IpAddr;
 
 /// How a `node` line is read in which a name looks like a directive: `node alpha ping beta`.

@@ -4,7 +4,7 @@ use super::HaCfParser;
 use crate::configuration::{GATEWAY, PingNode};
 use crate::diagnostic::Severity;
 use crate::directives::Directive;
-use crate::words::{SourceWord, Spanned};
+use crate::syntax::words::{SourceWord, Spanned};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use systole_core::NodeName;
 

@@ -5,7 +5,7 @@ use crate::diagnostic::Severity;
 use crate::directives::{Directive, ValueSyntax};
 use crate::duration;
 use crate::suggest::nearest;
-use crate::words::{SourceWord, Spanned};
+use crate::syntax::words::{SourceWord, Spanned};
 use std::path::PathBuf;
 use systole_core::{Failback, NodeName};
 

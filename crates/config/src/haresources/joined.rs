@@ -1,9 +1,10 @@
 //! Detects two groups on one line, where a lost line break has put a node name among the resources.
 
 use super::HaresourcesParser;
+use crate::checks::nodes;
 use crate::diagnostic::Severity;
-use crate::words::SourceWord;
-use crate::{lookup, nodes};
+use crate::haresources::lookup;
+use crate::syntax::words::SourceWord;
 
 impl HaresourcesParser<'_> {
     /// Reports a second group on this line, and returns the index of its first word.

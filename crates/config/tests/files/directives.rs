@@ -1,7 +1,7 @@
 //! Tests for valid and invalid ha.cf directives, and the positions of their diagnostics.
 
-mod meant;
 mod profile;
+mod robustness;
 
 use crate::common::{GOOD_HA_CF, brief, machine, nico, with_ha_cf};
 use systole_config::directives::{DIRECTIVES, DirectiveSupport};

@@ -284,7 +284,7 @@ fn enabled_service_warning_shows_the_disable_command() {
 #[test]
 fn service_options_are_applied() {
     use std::time::Duration;
-    use systole_config::watching::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
+    use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
     use systole_core::RetryLimit;
     let text = "dracofeu 192.168.1.5 postfix\n#@ name=mail retries=2/5m\n\
                 #@ postfix: monitor=15s timeout=10s check=http://192.168.1.5:8025/health expect=200\n\

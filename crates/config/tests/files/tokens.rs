@@ -6,7 +6,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 use systole_config::FileKind::{self, Authkeys, HaCf, Haresources};
 use systole_config::fence::FenceMethod;
-use systole_config::watching::ExpectedResponse;
+use systole_config::service_options::ExpectedResponse;
 use systole_config::{NotifyTarget, ParseResult, Severity, read};
 
 /// Parses a valid configuration with one extra line.

@@ -3,34 +3,23 @@
 //! They need crafted inputs, internal state or many seeds. See scenarios/ for behaviour that users can observe.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
-mod cables;
+mod addresses;
+mod blocked;
 mod chaos;
-mod crashes;
-mod deciding;
-mod early;
+mod decisions;
+mod detection;
 mod failures;
 mod follow;
 mod guarded;
 mod handlers;
-mod leaving;
-mod leftover;
+mod legacy;
+mod lifecycle;
 mod maintenance;
 mod numbering;
-mod old;
 mod operator;
-mod outlook;
 mod overtaken;
-mod power;
 mod quorum;
-mod reach;
 mod renamed;
-mod restart;
-mod rights;
 mod services;
-mod signs;
-mod standing;
-mod starting;
-mod unstopped;
 mod warm;
-mod wire;
 mod world;

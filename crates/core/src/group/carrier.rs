@@ -1,8 +1,8 @@
 //! Decides how long a group stays on a node whose interface has lost its carrier.
 
-use crate::beat::Fitness;
 use crate::cluster::Cluster;
 use crate::group::{Interruption, ManagedGroup, ServiceCarrierLoss};
+use crate::message::beat::Fitness;
 use crate::names::NodeName;
 use crate::node::FAST_INTERVAL;
 use std::time::Duration;

@@ -4,13 +4,13 @@
 //! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
 
 use super::state::{ConflictStage, GroupConflict};
-use crate::beat::{ClaimState, Fitness};
+use crate::api::job::JobKind;
+use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::placement::{self, ActivePlacement};
 use crate::group::{GroupStep, ManagedGroup, StopReason};
-use crate::job::JobKind;
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::NodeName;
-use crate::output::Event;
 use crate::peer::Peer;
 use crate::settings::Failback;
 use std::time::Duration;

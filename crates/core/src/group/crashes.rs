@@ -1,9 +1,9 @@
 //! Counts how often each peer has crashed while running a group, to delay the failback to it.
 
-use crate::doubling::{backoff_delay, backoff_reset_after};
 use crate::names::NodeName;
 use crate::settings::Failback;
 use crate::time::Moment;
+use crate::util::backoff::{backoff_delay, backoff_reset_after};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 //! The group is kept if no peer can have taken it over. It is stopped if that is still unknown when the addresses
 //! expire (decision 17).
 
-use crate::beat::{ClaimState, Fitness};
 use crate::cluster::Cluster;
 use crate::group::placement;
 use crate::group::safety::{self, SafeToTake, StartBlocker};
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::NodeName;
 use crate::peer::{PeerPresence, PeerProtocol};
 

@@ -1,11 +1,11 @@
 //! Decides where a group should run. These functions change no state. See safety.rs for whether a start is safe.
 
-use crate::beat::{ClaimState, Fitness};
+use crate::api::decision::SilenceTimeline;
 use crate::cluster::Cluster;
-use crate::decision::SilenceTimeline;
-use crate::group::reaching::ReachComparison;
+use crate::group::reachability::ReachComparison;
 use crate::group::safety::SafeToTake;
 use crate::group::{GroupState, ManagedGroup, StopReason};
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence};
 use crate::settings::{Failback, GroupSettings};

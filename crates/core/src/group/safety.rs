@@ -3,24 +3,24 @@
 //! Every takeover needs a `SafeToTake`, and only this module can create one. See placement.rs for where a group should
 //! run.
 
-mod doubt;
-mod ground;
+mod blocker;
+mod evidence;
 mod proof;
 
-pub(crate) use doubt::StartBlocker;
+pub(crate) use blocker::StartBlocker;
 
-use crate::beat::{ClaimState, Fitness};
+use crate::api::input::RejectReason;
+use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::group::placement;
-use crate::group::reaching::{OutsideHostKind, ReachComparison};
-use crate::input::RejectReason;
+use crate::group::reachability::{OutsideHostKind, ReachComparison};
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
-use crate::question::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
+use crate::quorum::vote::QuorumRule;
 use crate::status::TimeoutReason;
 use crate::time::Moment;
-use crate::vote::QuorumRule;
 use std::time::Duration;
 
 /// Proof that a group may be started. It can only be created in this module, is not `Clone`, and is consumed by the

@@ -1,10 +1,10 @@
-//! The states of a group on this node, each with its own data. See steps.rs for the transitions.
+//! The states of a group on this node, each with its own data. See transitions.rs for the transitions.
 
-use crate::beat::ClaimState;
-use crate::cause::GroupCause;
-use crate::job::{JobKind, WarmState};
+use crate::api::cause::GroupCause;
+use crate::api::job::{JobKind, WarmState};
+use crate::api::output::GroupChange;
+use crate::message::beat::ClaimState;
 use crate::names::{Generation, NodeName, Sequence};
-use crate::output::GroupChange;
 use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -4,13 +4,13 @@
 //! (decision 45).
 
 use super::state::Suspension;
-use crate::beat::Fitness;
+use crate::api::network::ArpProbeMode;
+use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::placement::ActivePlacement;
 use crate::group::{Interruption, ManagedGroup, StopReason};
+use crate::message::beat::Fitness;
 use crate::names::Sequence;
-use crate::output::{Event, Output};
-use crate::question::ArpProbeMode;
 use crate::time::Moment;
 use std::time::Duration;
 

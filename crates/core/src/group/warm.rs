@@ -1,8 +1,10 @@
 //! State transitions of warm services (`warm=yes`), which also run on the standby nodes (decision 21).
 
+mod reconcile;
+
 use super::{GroupState, GroupStep, ManagedGroup};
-use crate::job::{JobKind, JobOutcome, WarmState};
-use crate::output::GroupChange;
+use crate::api::job::{JobKind, JobOutcome, WarmState};
+use crate::api::output::GroupChange;
 use crate::time::Moment;
 
 impl ManagedGroup {
@@ -41,7 +43,7 @@ impl ManagedGroup {
     /// Handles a failure on a standby: a warm service has failed, or a stray resource keeps reappearing.
     pub(crate) fn fail_on_standby(&mut self, why: &str, now: Moment) -> GroupStep {
         let retries = self.settings.retries;
-        let within = super::steps::format_duration(retries.within);
+        let within = super::transitions::format_duration(retries.within);
         if matches!(self.state, GroupState::Want { .. }) {
             self.withdraw(now);
         }

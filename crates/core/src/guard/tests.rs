@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::beat::{Beat, Claim, Fitness, PeerAck};
+use crate::message::beat::{Beat, Claim, Fitness, PeerAck};
 use crate::message::{LegacyGroupSet, NodeState};
 use crate::{GroupSettings, LinkName, Timing};
 

@@ -3,7 +3,7 @@
 //! A switch port can have carrier and still drop all traffic, especially while spanning tree examines a cable that was
 //! just plugged in (decision 45).
 
-use super::media::Connectivity;
+use super::links::Connectivity;
 use crate::cluster::Cluster;
 use crate::peer::Peer;
 use crate::time::Moment;

@@ -3,10 +3,10 @@
 //! This module holds the state. Rules query it through
 //! [`Cluster::is_maintained`](crate::cluster::Cluster::is_maintained).
 
-pub(crate) mod asking;
-mod course;
+pub(crate) mod commands;
+mod lifecycle;
 
-use crate::beat::MaintenanceRecord;
+use crate::message::beat::MaintenanceRecord;
 use crate::names::GroupId;
 use crate::time::{Moment, ms32};
 use serde::{Deserialize, Serialize};

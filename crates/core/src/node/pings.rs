@@ -1,12 +1,12 @@
 //! Tracks which ping nodes this node reaches.
 
-use crate::clock::CoreClock;
 use crate::names::NodeName;
 use crate::peer::SilenceTimer;
 use crate::status::PingStatus;
-use crate::table::SmallMap;
 use crate::time::Moment;
+use crate::time::clock::CoreClock;
 use crate::time::ms;
+use crate::util::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

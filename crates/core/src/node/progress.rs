@@ -1,18 +1,18 @@
 //! Tracks the moves that operators have requested, and responds when they succeed, fail or time out.
 
-use crate::beat::ClaimState;
+use crate::api::command::SuggestedCommand::{Reload, ShowStatus};
+use crate::api::input::ClusterResponse;
+use crate::api::network::{ArpProbeProgress, ArpProbeResult};
+use crate::api::output::Output;
 use crate::cluster::Cluster;
-use crate::command::SuggestedCommand::{Reload, ShowStatus};
-use crate::copies::LocalReplica;
 use crate::group::MoveOrder;
 use crate::group::safety::{self, StartBlocker};
-use crate::heartbeat::operator as heartbeat;
-use crate::input::ClusterResponse;
-use crate::node::asks::{MOVE_TIMEOUT, MoveDirection, PendingMove};
-use crate::node::unable::{replica_not_ready, why_nobody};
-use crate::output::Output;
+use crate::legacy::operator as heartbeat;
+use crate::message::beat::ClaimState;
+use crate::node::commands::refusals::{replica_not_ready, why_nobody};
+use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, PendingMove};
 use crate::peer::Peer;
-use crate::question::{ArpProbeProgress, ArpProbeResult};
+use crate::replica::LocalReplica;
 use crate::time::Moment;
 
 enum MoveProgress {

@@ -1,10 +1,10 @@
 //! Builds the snapshot of the cluster for `systole status`.
 
-use crate::beat::{ClaimState, Fitness};
+use crate::api::network::{ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
+use crate::message::beat::{ClaimState, Fitness};
 use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
-use crate::question::{ArpProbeProgress, ArpProbeResult};
 use crate::status::{
     ClusterStatus, GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, SilenceStatus, UnknownLocation,
 };

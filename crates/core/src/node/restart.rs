@@ -3,20 +3,20 @@
 //! The node announces when it will be back, and exits once every live peer has confirmed that it waits. This module
 //! implements both sides. See group/leftovers.rs for how the next daemon adopts the groups.
 
-use crate::beat::{ClaimState, RestartWait};
+use crate::api::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
+use crate::api::input::{ClusterResponse, RequestId};
+use crate::api::network::ArpProbeMode;
+use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
-use crate::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
-use crate::input::{ClusterResponse, RequestId};
+use crate::message::beat::{ClaimState, RestartWait};
 use crate::names::{NodeName, Sequence};
 use crate::node::LifecycleStage;
-use crate::node::asks::PendingRestart;
 use crate::node::progress;
-use crate::output::{Event, Output};
+use crate::node::requests::PendingRestart;
 use crate::peer::{AnnouncedRestart, Peer, PeerProtocol};
-use crate::question::ArpProbeMode;
+use crate::settings::timing::EXPIRED_WITHIN;
 use crate::time::Moment;
 use crate::time::{ms, ms32};
-use crate::timing::EXPIRED_WITHIN;
 use std::time::Duration;
 
 /// The longest wait for a restarting peer, whatever it announces. If its host dies meanwhile, the outage lasts this

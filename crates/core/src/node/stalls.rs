@@ -1,8 +1,8 @@
 //! Records stalls: periods in which this process did not run.
 
-use crate::clock::CoreClock;
 use crate::names::Sequence;
 use crate::time::Moment;
+use crate::time::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Builds the network part of a group's status, including the time needed to detect a failure of the active node.
 
+use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::peer::Peer;
-use crate::question::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use crate::status::{DetectionLimit, DetectionTime, GroupNetwork};
 use std::time::Duration;
 

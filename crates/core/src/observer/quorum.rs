@@ -1,7 +1,7 @@
 //! Reports the failure and recovery of the quorum, and its effect on a group during a partition.
 
-use crate::beat::ClaimState;
 use crate::cluster::Cluster;
+use crate::message::beat::ClaimState;
 use crate::peer::Peer;
 use crate::readiness::{SafeguardCheck, SafeguardHealth};
 use crate::status::PartitionStatus;

@@ -1,7 +1,7 @@
 //! Buffers messages with a new generation or a large jump in sequence numbers, until it is clear whether the peer
 //! restarted or the messages are forged or replayed.
 //!
-//! See lives.rs for that decision.
+//! See freshness.rs for that decision.
 
 use crate::message::{Message, MessageBody};
 use crate::names::{Generation, LinkName, Sequence};

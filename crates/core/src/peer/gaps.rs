@@ -2,7 +2,7 @@
 //!
 //! See fastdead.rs for the resulting timeout. The hands process persists seven days of statistics.
 
-use crate::fastdead::ObservedGaps;
+use crate::peer::fastdead::ObservedGaps;
 use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

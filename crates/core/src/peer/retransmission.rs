@@ -1,12 +1,12 @@
 //! Heartbeat's control messages: acknowledgements, retransmission requests and node list requests.
 //!
-//! See series.rs for the receive window.
+//! See window.rs for the receive window.
 
+use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::message::{Message, MessageBody};
 use crate::names::{LinkName, NodeName, Sequence};
 use crate::node::RetransmitResponse;
-use crate::output::{Event, Output};
 use crate::peer::PeerProtocol;
 
 impl Cluster {

@@ -8,18 +8,18 @@
 //! | `Expiry` | the peer's service addresses have expired | host, which must answer | 0.2 s later |
 //! | `LongSilence` | two independent links are silent | daemon | after twice the week's longest stall |
 //!
-//! If no neighbour answers, `Carrier` waits for three missed heartbeats. See verdict.rs for the conditions common to all
+//! If no neighbour answers, `Carrier` waits for three missed heartbeats. See detection.rs for the conditions common to all
 //! signs, such as the ARP probe, and fastdead.rs for the timeouts.
 
+use crate::api::network::HostCheckResult;
 use crate::cluster::Cluster;
-use crate::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
 use crate::names::LinkName;
+use crate::peer::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
+use crate::peer::probe_schedule::HostProbeProtocol;
 use crate::peer::{HostCheckState, LinkCarrierLoss, Peer, PeerLink, PeerProtocol, SilenceTimer};
-use crate::pulse::HostProbeProtocol;
-use crate::question::HostCheckResult;
+use crate::quorum::vote::QuorumRule;
 use crate::status::TimeoutReason;
 use crate::time::Moment;
-use crate::vote::QuorumRule;
 use std::time::Duration;
 
 /// A host's last frame arrives at most this long after it loses power.
@@ -122,7 +122,7 @@ fn cable(cluster: &Cluster, peer: &Peer) -> Option<SignEvaluation> {
     if !heard || !can_check_host(cluster, peer, cut.at) {
         return Some(suspected);
     }
-    // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (verdict.rs).
+    // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (detection.rs).
     let asked =
         peer.heard.last.filter(|_| cluster.settings.continuity).map_or(cut.at, |heard| cut.at.max(heard + PROBE_PAUSE));
     let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cluster));

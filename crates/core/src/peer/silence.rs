@@ -1,13 +1,13 @@
 //! Tracks how long a peer has been silent, overall and on each link, and how it has been probed meanwhile.
 //!
-//! See verdict.rs and signs.rs for when it is declared dead.
+//! See detection.rs and signs.rs for when it is declared dead.
 
-use crate::clock::CoreClock;
+use crate::api::network::HostCheckResult;
 use crate::names::{LinkName, Sequence};
-use crate::pulse::HostProbeProtocol;
-use crate::question::HostCheckResult;
-use crate::table::SmallMap;
+use crate::peer::probe_schedule::HostProbeProtocol;
 use crate::time::Moment;
+use crate::time::clock::CoreClock;
+use crate::util::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! The network part of a group's status: how fast a failure is detected, and where the service addresses are.
 
+use crate::api::network::ArpProbeMode;
 use crate::names::NodeName;
-use crate::pulse::HostProbeProtocol;
-use crate::question::ArpProbeMode;
+use crate::peer::probe_schedule::HostProbeProtocol;
 use crate::settings::{ClusterSettings, GroupSettings};
 use crate::time::ms;
 use serde::{Deserialize, Serialize};

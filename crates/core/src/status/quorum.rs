@@ -1,7 +1,7 @@
 //! The status of the quorum, as a node and as a witness host sees it.
 
 use crate::names::NodeName;
-use crate::vote::QuorumRule;
+use crate::quorum::vote::QuorumRule;
 use serde::{Deserialize, Serialize};
 
 /// The quorum rule in force on this node, and the state of the other two voters.

@@ -1,8 +1,8 @@
 //! The status of a group's replication.
 
 use crate::names::NodeName;
-use crate::replication::DetailKind;
-use crate::right::GrantArbiter;
+use crate::replica::data::DetailKind;
+use crate::replica::grant::GrantArbiter;
 use serde::{Deserialize, Serialize};
 
 /// The state of a group's primary and replica.

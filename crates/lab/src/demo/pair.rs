@@ -3,7 +3,7 @@
 
 use super::report::DemoReport;
 use super::{DEADTIME, WAIT_TIMEOUT};
-use crate::prober::PERIOD;
+use crate::measure::prober::PERIOD;
 use crate::{ADDRESS, DaemonNode, LabPair, LabProcessInfo, PairOptions, StatusJson, StopSignal, last_lines};
 use anyhow::{Context, Result};
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! The demo's output: step titles, progress, results and the final table.
 
-use super::script::OrderedOutput;
+use super::output::OrderedOutput;
 use crate::stop::StopSignal;
 use anyhow::{Context, Result};
 use std::sync::Arc;
@@ -145,7 +145,7 @@ impl DemoReport {
 
     /// Prints all results as a table.
     pub fn table(&mut self) {
-        self.step = super::script::AFTER;
+        self.step = super::output::AFTER;
         let dash = |value: Option<Duration>| value.map_or_else(|| "-".to_owned(), seconds);
         let head = ["step", "check", "outage", "split brain", "limits (outage, split brain)", ""].map(str::to_owned);
         let rows: Vec<[String; 6]> = std::iter::once(head)

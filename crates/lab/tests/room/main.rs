@@ -2,5 +2,5 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cable;
+mod cleanup;
 mod machines;
-mod remains;

@@ -49,7 +49,7 @@ pub fn with_database(conninfo: &str, version: u32) -> String {
 
 pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     // Before the setup the peer may have an older version, which would reject the newer options.
-    let version = if cluster.is_set_up() { cluster.version } else { super::preflight::OLDEST_VERSION };
+    let version = if cluster.is_set_up() { cluster.version } else { super::checks::preflight::OLDEST_VERSION };
     let mut config = tokio_postgres::Config::new();
     config.host(host).port(port(cluster)).user("systole").password(access::password(cluster)?);
     config.dbname("postgres").application_name("systole-replica").options(session::options(version));

@@ -1,17 +1,19 @@
 //! `setup` puts a cluster under Systole, and `remove` makes it a plain cluster again.
 
-use super::backup::Backup;
+use super::checks::preflight;
 use super::cluster::PgCluster;
 use super::conf::quote;
 use super::error::{Error, Result};
 use super::finding::PgFinding;
 use super::observation::ReplicationObservation;
 use super::peer::PeerServer;
+use super::recovery::backup::Backup;
+use super::recovery::{rejoin, watermark};
 use super::role::ServerRole;
 use super::server::{self, CLEAN_SHUTDOWN, StartMode};
 use super::session::{PATIENT, SqlSession};
 use super::settings::{self, STANDBY_NAMES};
-use super::{access, preflight, primary, process, rejoin, watermark};
+use super::{access, primary, process};
 use crate::files::{self, FileSnapshot};
 use crate::plan::OldData;
 use crate::protocol::{self, VerbEnvironment, print};

@@ -2,8 +2,8 @@
 //! already received. Frames that were never delivered are excluded, because they look new.
 
 use super::{FAR, Invariant};
-use crate::brain::NodeLogic;
 use crate::network::SimLinkKind;
+use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use std::time::Duration;
 use systole_core::{Claim, Event, Generation, Input, Message, MessageBody, Moment, Output, Sequence};

@@ -2,9 +2,9 @@
 //! another node could run (L2).
 
 use super::Invariant;
-use crate::brain::NodeLogic;
 use crate::clock::{MS, SECOND};
 use crate::network::NetworkConditions;
+use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
 use systole_core::{Fitness, LinkName, NodeName};

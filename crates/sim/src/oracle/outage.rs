@@ -1,12 +1,12 @@
 //! Fast failure detection is on by default, so it must not leave a site worse off than deadtime alone (L15).
 
 use super::{Invariant, InvariantViolation};
-use crate::chronicle::RunLog;
 use crate::clock::MS;
 use crate::random::SeededRandom;
 use crate::run::apply_script;
 use crate::script::SimScript;
 use crate::world::SimWorld;
+use crate::world::run_log::RunLog;
 use systole_core::FastDead;
 
 const TOLERANCE: u64 = 500 * MS;

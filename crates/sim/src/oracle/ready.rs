@@ -2,10 +2,10 @@
 
 mod services;
 
-use super::{Invariant, InvariantViolation, endings};
-use crate::agents::AgentFaultCounts;
-use crate::brain::NodeLogic;
+use super::{Invariant, InvariantViolation, final_checks};
 use crate::clock::SECOND;
+use crate::node::agents::AgentFaultCounts;
+use crate::node::logic::NodeLogic;
 use crate::run::{check_served, nanos};
 use crate::script::LastingFault;
 use crate::world::SimWorld;
@@ -76,7 +76,7 @@ fn lose_node(world: &mut SimWorld, lifetime: u64) -> Result<(), InvariantViolati
     let promotion = if world.replicated_groups().is_empty() { 0 } else { PROMOTION };
     if world.random.chance(500) {
         world.power_cut(node, None);
-        world.run(endings::failover_time(world) + fencing + promotion)?;
+        world.run(final_checks::failover_time(world) + fencing + promotion)?;
     } else {
         // A store that the nodes do not share does harm only if both still reach it.
         let from_peer_only = LastingFault::Pair { one: node, other: (node + 1) % world.nodes.len() };

@@ -1,7 +1,7 @@
 //! Checks the start of a group that another node actually holds. What the starting node could have known decides which
 //! invariant is violated: S1, S4, S5, S7 or S9.
 
-use super::unserved::ObservedFailedStops;
+use super::placement::unserved::ObservedFailedStops;
 use super::{Invariant, InvariantOracle, LatestBeat, MessageNumber};
 use std::collections::BTreeSet;
 use std::sync::Arc;

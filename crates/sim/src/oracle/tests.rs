@@ -8,13 +8,13 @@ use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::random::SeededRandom;
 use crate::script::LastingFault;
 use crate::world::SimWorld;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::{
     ClusterRequest, Event, Failback, GroupCause, GroupSelection, Job, JobId, JobKind, LinkName, StartCause, StopCause,
 };
 
 mod causes;
-mod telling;
+mod reporting;
 
 fn quiet(nodes: usize) -> SimWorld {
     let names: Vec<_> = ["ada", "bob", "cyd"].iter().take(nodes).map(|n| NodeName::new(n).unwrap()).collect();
@@ -199,10 +199,10 @@ fn missing_announcement_after_a_stalled_peer_returns_is_found() {
 #[test]
 fn a_slow_handover_is_found() {
     let mut world = quiet(2);
-    endings::leave(&mut world, 0).unwrap();
+    final_checks::leave(&mut world, 0).unwrap();
     let mut world = quiet(2);
     world.nodes[0].resources[0].faults.slow = 1;
-    assert_eq!(endings::leave(&mut world, 0).unwrap_err().invariant, Invariant::L7);
+    assert_eq!(final_checks::leave(&mut world, 0).unwrap_err().invariant, Invariant::L7);
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_group_that_does_not_go_home_is_found() {
     let mut world = quiet(2);
     // Only the oracle sees this setting, not the node that keeps the group.
     world.nodes[0].settings.failback = Failback::On;
-    assert_eq!(endings::leave(&mut world, 0).unwrap_err().invariant, Invariant::S10);
+    assert_eq!(final_checks::leave(&mut world, 0).unwrap_err().invariant, Invariant::S10);
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn a_takeover_that_takes_too_long_is_found() {
         // Without a neighbour the failure is detected only at deadtime, which leaves no time for a slow start.
         world.plan.neighbours = false;
         world.nodes.iter_mut().for_each(|node| node.resources[0].faults.slow = 1);
-        endings::lose_one(&mut world).err().map(|broken| broken.invariant)
+        final_checks::lose_one(&mut world).err().map(|broken| broken.invariant)
     };
     let found: Vec<_> = (0..24).filter_map(late).collect();
     assert!(found.contains(&Invariant::L1) && found.contains(&Invariant::S12), "{found:?}");

@@ -1,6 +1,6 @@
 //! The single faults and planned actions that are rehearsed for a cluster, with their names and descriptions.
 
-use crate::acting::pairs;
+use crate::actions::pairs;
 use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use crate::script::{LastingFault, SimAction, SimAgentFault, SimWitnessFault, TimedAction, format_actions};

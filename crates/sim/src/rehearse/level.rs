@@ -2,7 +2,7 @@
 //! `status` use the rule in systole-core instead.
 
 use super::catalogue::{IncidentKind, RehearsedIncident};
-use super::telling::span;
+use super::describe::span;
 use super::trial::{self, GroupLocation, IncidentResult};
 use super::{NeverServed, RehearsalCluster, SPLIT_BRAIN_MS, parallel_map};
 use crate::network::SimLinkKind;

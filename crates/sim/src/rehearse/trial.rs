@@ -3,12 +3,12 @@
 
 use super::SPLIT_BRAIN_MS;
 use super::catalogue::RehearsedIncident;
-use crate::chronicle::{GroupStatistics, RunLog};
 use crate::clock::{MS, SECOND};
 use crate::random::SeededRandom;
 use crate::run::nanos;
 use crate::script::{LastingFault, SimAction, TimedAction};
 use crate::world::SimWorld;
+use crate::world::run_log::{GroupStatistics, RunLog};
 use std::time::Duration;
 use systole_core::ClusterRequest;
 

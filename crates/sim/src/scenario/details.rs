@@ -1,6 +1,6 @@
 //! Optional timeline lines, which a story requests with `show TOPIC` or `ask NODE status`.
 
-use crate::chronicle::RunEvent;
+use crate::world::run_log::RunEvent;
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLocation};
 

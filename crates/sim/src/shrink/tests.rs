@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::misfortune::generate_script;
+use crate::generate::generate_script;
 use crate::run::apply_script;
 use crate::script::read;
 use crate::world::SimWorld;

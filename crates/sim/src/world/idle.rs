@@ -146,7 +146,7 @@ impl SimWorld {
         let longest = self.lengths.iter().map(|(_, bytes)| *bytes as u64).max().unwrap_or(0);
         let latency = |medium: SimLinkKind| match medium {
             SimLinkKind::Lan => LAN_LATENCY,
-            SimLinkKind::Serial { baud } => crate::serial::QUEUE + longest * 10 * SECOND / baud,
+            SimLinkKind::Serial { baud } => crate::network::serial::QUEUE + longest * 10 * SECOND / baud,
         };
         self.keepalive_ns() + 2 * self.links.iter().map(|(_, medium)| latency(*medium)).fold(LAN_LATENCY, u64::max)
     }

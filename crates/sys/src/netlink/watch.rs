@@ -5,9 +5,9 @@
 use super::address::{self, AssignedAddress};
 use super::encode::{DELETE_ADDRESS, DELETE_LINK, NEW_ADDRESS, NEW_LINK};
 use super::link;
+use super::next_hop;
 use super::renewals;
 use super::socket::{NetlinkPayload, NetlinkSocket, messages};
-use super::way;
 use rustix::io::Errno;
 use socket2::SockRef;
 use std::collections::VecDeque;
@@ -126,6 +126,6 @@ fn event(kind: u16, body: &[u8]) -> Option<KernelEvent> {
         DELETE_LINK => link::decode(body).map(|i| KernelEvent::LinkGone { index: i.index, name: i.name }),
         NEW_ADDRESS => address::decode(body).map(KernelEvent::AddressAdded),
         DELETE_ADDRESS => address::decode(body).map(KernelEvent::AddressGone),
-        _ => way::is_change(kind, body).then_some(KernelEvent::RouteChanged),
+        _ => next_hop::is_change(kind, body).then_some(KernelEvent::RouteChanged),
     }
 }

@@ -2,7 +2,7 @@
 //! start it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
-use super::look::inspect_in;
+use super::inspect::inspect_in;
 use super::*;
 use std::fs::{create_dir_all, write};
 use std::io::Read;

@@ -4,7 +4,7 @@
 mod cables;
 mod preflight;
 mod programs;
-mod render;
+pub(crate) mod render;
 mod summary;
 mod write;
 
@@ -13,7 +13,7 @@ pub use write::replace;
 
 use super::output;
 use crate::ctl::rehearse::level;
-use crate::machine::surroundings;
+use crate::machine::host_facts;
 use crate::paths::Paths;
 use annotate_snippets::Renderer;
 use clap::{Args, ValueEnum};
@@ -44,17 +44,17 @@ enum CheckFormat {
 
 /// Runs the command. Exits with 0 if all is fine, 1 for warnings, and 2 for errors.
 pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
-    if crate::witness::duties::is_witness_host(paths) {
-        return super::witness::here::check(paths, arguments.format == CheckFormat::Json, render);
+    if crate::witness::configs::is_witness_host(paths) {
+        return super::setup::witness::machine::check(paths, arguments.format == CheckFormat::Json, render);
     }
-    let (sources, around) = surroundings::gather(paths);
+    let (sources, around) = host_facts::gather(paths);
     let mut outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
     if arguments.fix {
         let fixed = fix(&sources, &around);
         match write::all(&fixed) {
             Ok(done) => {
                 // Read the files again, to report on what was actually written.
-                let (sources, around) = surroundings::gather(paths);
+                let (sources, around) = host_facts::gather(paths);
                 outcome.reading = read(&sources, &around);
                 outcome.applied = Some((done, fixed.assumptions));
             }
@@ -62,7 +62,7 @@ pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
         }
     }
     if let ParseResult { configuration: Some(configuration), diagnostics, .. } = &mut outcome.reading {
-        diagnostics.extend(super::copy::findings(configuration));
+        diagnostics.extend(super::setup::replica::findings(configuration));
         diagnostics.extend(super::ocf::findings(configuration));
         diagnostics.extend(programs::findings(configuration));
         diagnostics.extend(preflight::findings(configuration));

@@ -61,7 +61,7 @@ pub fn main() -> ExitCode {
 
 /// Called as `systole daemon`.
 pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
-    if witness::duties::is_witness_host(paths) {
+    if witness::configs::is_witness_host(paths) {
         return witness::run(paths);
     }
     if let Some(code) = skip_unconfigured_boot(paths) {

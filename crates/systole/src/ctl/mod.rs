@@ -3,36 +3,38 @@
 pub mod check;
 pub mod compat;
 pub mod daemon;
+mod inspect;
+mod operate;
+mod setup;
 
-mod ask;
-mod changes;
 mod client;
-mod copy;
-mod decode;
 mod definitions;
 mod demo;
-mod diff;
 mod directories;
-mod drill;
-mod fence;
 mod help;
-mod history;
-mod keys;
-mod maintenance;
 mod ocf;
 mod output;
 mod rehearse;
-mod restart;
 pub mod status;
 mod terminal;
-mod top;
 mod web;
-mod why;
-mod witness;
 
 use crate::hands;
 use crate::paths::Paths;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use inspect::decode;
+use inspect::diff;
+use inspect::history;
+use inspect::top;
+use inspect::why;
+use operate::drill;
+use operate::maintenance;
+use operate::restart;
+use operate::switchover;
+use setup::fence;
+use setup::keys;
+use setup::replica;
+use setup::witness;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -77,21 +79,21 @@ enum Command {
     /// Waits until they run there.
     ///
     /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
-    Standby(ask::GroupSelectionArgs),
+    Standby(switchover::GroupSelectionArgs),
     /// Move groups to this node
     ///
     /// Waits until they run here.
     ///
     /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     #[command(alias = "t")]
-    Takeover(ask::TakeoverArgs),
+    Takeover(switchover::TakeoverArgs),
     /// Move one group to a node
     ///
     /// Waits until it runs there.
     ///
     /// Exit status: 0 success, 1 refused or failed, 3 the daemon is not running.
     #[command(alias = "m")]
-    Move(ask::MoveArgs),
+    Move(switchover::MoveArgs),
     /// Restart the daemon while the services keep running
     ///
     /// The peers wait for the daemon instead of failing over. systemd starts it again after a second; without a service
@@ -120,7 +122,7 @@ enum Command {
     /// Clear recorded failures so that a group can run here again
     ///
     /// Exit status: 0 success, 1 refused, 3 the daemon is not running.
-    Cleanup(ask::CleanupArgs),
+    Cleanup(switchover::CleanupArgs),
     /// Check the configuration, and correct it with --fix
     ///
     /// Exit status: 0 fine, 1 warnings, 2 errors.
@@ -143,7 +145,7 @@ enum Command {
     ///
     /// Exit status: 0 success, 1 refused or failed.
     #[command(name = "replica", visible_alias = "copy")]
-    Copy(copy::ReplicaArgs),
+    Copy(replica::ReplicaArgs),
     /// Act as the fence-peer handler of DRBD
     ///
     /// Requests the write grant, so that the resource in DRBD_RESOURCE can continue without its replica.
@@ -180,7 +182,7 @@ enum Command {
     /// Reads only the configuration, and does not affect the cluster.
     ///
     /// Exit status: 0 simulated, whatever the outcome, 2 invalid configuration or arguments.
-    Plan(rehearse::situation::PlanArgs),
+    Plan(rehearse::plan::PlanArgs),
     /// Simulate all single and double failures
     ///
     /// Also shows the protection level. Reads only the configuration, and does not affect the cluster.
@@ -218,24 +220,24 @@ pub fn main() -> ExitCode {
         Command::Web(arguments) => web::run(&arguments, &paths),
         Command::Top(arguments) => top::run(&arguments, &paths),
         Command::Why(arguments) => why::run(&arguments, &paths),
-        Command::Standby(arguments) => ask::standby(&arguments, &paths),
-        Command::Takeover(arguments) => ask::takeover(&arguments, &paths),
-        Command::Move(arguments) => ask::relocate(&arguments, &paths),
+        Command::Standby(arguments) => switchover::standby(&arguments, &paths),
+        Command::Takeover(arguments) => switchover::takeover(&arguments, &paths),
+        Command::Move(arguments) => switchover::relocate(&arguments, &paths),
         Command::Restart(arguments) => restart::restart(&arguments, &paths),
         Command::Reload(arguments) => restart::reload(&arguments, &paths),
         Command::Maintenance(arguments) => maintenance::run(&arguments, &paths),
-        Command::Cleanup(arguments) => ask::cleanup(&arguments, &paths),
+        Command::Cleanup(arguments) => switchover::cleanup(&arguments, &paths),
         Command::Check(arguments) => check::run(&arguments, &paths),
         Command::Keygen(arguments) => keys::keygen(&arguments, &paths),
         Command::Keys(arguments) => keys::run(&arguments, &paths),
         Command::Witness(arguments) => witness::run(&arguments, &paths),
-        Command::Copy(arguments) => copy::run(&arguments, &paths),
-        Command::OutdatePeer => copy::outdate_peer(&paths),
+        Command::Copy(arguments) => replica::run(&arguments, &paths),
+        Command::OutdatePeer => replica::outdate_peer(&paths),
         Command::Fence(arguments) => fence::run(&arguments, &paths),
         Command::Decode(arguments) => decode::main(&arguments),
         Command::Replay(arguments) => rehearse::replay::run(&arguments),
         Command::Demo(arguments) => demo::run(&arguments),
-        Command::Plan(arguments) => rehearse::situation::run(&arguments, &paths),
+        Command::Plan(arguments) => rehearse::plan::run(&arguments, &paths),
         Command::Rehearse(arguments) => rehearse::run(&arguments, &paths),
         Command::Daemon(arguments) => daemon::run(&arguments, &paths),
         Command::Hands => hands::main(),

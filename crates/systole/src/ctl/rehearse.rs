@@ -5,16 +5,16 @@
 
 mod json;
 pub mod level;
+pub mod plan;
 mod progress;
 pub mod replay;
-pub mod situation;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use super::output;
 use crate::ctl::check::render;
-use crate::machine::surroundings;
+use crate::machine::host_facts;
 use crate::paths::Paths;
 use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
@@ -120,7 +120,7 @@ fn stage(paths: &Paths, words: &str) -> Result<RehearsalCluster> {
 /// Reads the cluster from `ha.cf` and `haresources`. Interfaces and devices are not checked, because the configuration
 /// may be meant for other hosts. `authkeys` need not be readable.
 fn plan(paths: &Paths) -> Result<ClusterPlan> {
-    let (sources, around) = surroundings::gather(paths);
+    let (sources, around) = host_facts::gather(paths);
     plan_of(sources, around)
 }
 

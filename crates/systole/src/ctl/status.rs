@@ -1,11 +1,11 @@
 //! `systole status`: queries the local daemon and prints the result. See the `verdict` module for what counts as a
 //! problem.
 
+mod detailed;
 mod fences;
 mod groups;
 pub mod keys;
-mod page;
-mod seen;
+mod report;
 mod summary;
 mod table;
 #[cfg(test)]
@@ -21,9 +21,9 @@ use crate::text::clean;
 use crate::verdict::worst;
 use anyhow::anyhow;
 use clap::Args;
-use page::StatusStyle;
-pub use page::describe_timeout;
-pub use seen::StatusReport;
+use detailed::StatusStyle;
+pub use detailed::describe_timeout;
+pub use report::StatusReport;
 use std::process::ExitCode;
 
 /// Arguments of `systole status`.
@@ -41,7 +41,7 @@ pub struct StatusArgs {
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     let seen = match ControlClient::of(paths).request(StatusWithLevelQuery) {
         Ok(seen) => seen,
-        Err(ClientError::Witness(pairs)) => return super::witness::here::status(&pairs, arguments.json),
+        Err(ClientError::Witness(pairs)) => return super::setup::witness::machine::status(&pairs, arguments.json),
         Err(error) => return no_status(arguments, &error.to_string()),
     };
     let troubles = seen.problems();
@@ -81,7 +81,7 @@ pub fn for_people(seen: &StatusReport, colour: bool) -> String {
 }
 
 fn page_of(seen: &StatusReport, style: StatusStyle) -> String {
-    page::page(seen, &seen.problems(), style) + &fences::lines(&seen.fences, style.colour)
+    detailed::page(seen, &seen.problems(), style) + &fences::lines(&seen.fences, style.colour)
 }
 
 fn no_status(arguments: &StatusArgs, why: &str) -> ExitCode {

@@ -2,12 +2,12 @@
 //! access to the control socket, so the daemon itself opens no TCP port.
 
 mod access;
-mod answer;
 mod cache;
 mod metrics;
-mod others;
-mod picture;
+mod node_links;
+mod routes;
 mod server;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 mod view;

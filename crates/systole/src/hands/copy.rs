@@ -1,18 +1,18 @@
 //! Drives the replicas of one group into the role that the core requests, and reports their state. See the `agent`
 //! module for `start` and `stop`.
 
-mod answer;
-mod course;
+mod control_loop;
+mod output;
 pub mod verbs;
 
 use super::agent::process::ProcessLock;
 use super::task::{Locked, Task};
 use super::work::TaskReport;
-use course::ReplicaLoop;
+use control_loop::ReplicaLoop;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_config::{Configuration, ResourceGroup};
-use systole_core::right::ReplicaInstruction;
+use systole_core::replica::grant::ReplicaInstruction;
 use tokio::sync::mpsc::UnboundedSender;
 use verbs::ReplicaScript;
 

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::{Event, GroupDecision, GroupId};
 use systole_sys::wait::monotonic_ns;
 

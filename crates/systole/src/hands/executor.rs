@@ -1,16 +1,16 @@
 //! Runs the jobs that the heart process sends. Each group has at most one job at a time, in its own task, and a new job
 //! cancels the previous one.
 
-mod bound;
-mod common;
+mod context;
 mod error;
 mod inspect;
-pub mod lines;
 mod member;
+mod nonlocal_bind;
 mod order;
 pub mod preflight;
+pub mod reload;
 mod runner;
-mod shared;
+mod shared_services;
 mod standby;
 mod start;
 mod stop;
@@ -26,10 +26,10 @@ use crate::hands::network::{ServiceNetwork, seconds_left};
 use crate::hands::services::ServiceReporter;
 use crate::hands::task::Task;
 use crate::hands::work::{GroupExecutor, TaskReport};
-use common::SharedServices;
+use context::ExecutorContext;
 use order::StopOrder;
 pub use runner::GroupRunner;
-use shared::ExecutorContext;
+use shared_services::SharedServices;
 use standby::StandbyFindings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -56,7 +56,7 @@ pub struct Executor {
     copies: BTreeMap<GroupId, GroupReplicas>,
     running: BTreeMap<GroupId, RunningJob>,
     /// Groups that the last daemon ran, and that are no longer in haresources.
-    dropped: Vec<lines::RemovedGroup>,
+    dropped: Vec<reload::RemovedGroup>,
     /// The groups that keep running without the heart process, as during maintenance, and until when.
     spared: (BTreeSet<GroupId>, Option<Instant>),
     /// Background tasks: address monitoring, preflight checks and leader checks.
@@ -80,7 +80,7 @@ fn runners(
     shared: &Arc<ExecutorContext>,
     before: &[ResourceGroup],
     copies: &BTreeMap<GroupId, GroupReplicas>,
-) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<lines::RemovedGroup>) {
+) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<reload::RemovedGroup>) {
     let environment = Arc::new(ScriptEnvironment::new(configuration));
     let (bus, core) = (SystemdBus::default(), &configuration.core);
     let labels = systole_config::labels(&configuration.groups);
@@ -92,7 +92,7 @@ fn runners(
     };
     let with_earlier = |group: &ResourceGroup| {
         let runner_of = runner(group);
-        runner_of.memory().earlier = lines::ending(before, group).map(|earlier| {
+        runner_of.memory().earlier = reload::ending(before, group).map(|earlier| {
             let mut earlier = runner(&earlier);
             earlier.turn = runner_of.turn.clone();
             Arc::new(earlier)
@@ -102,7 +102,7 @@ fn runners(
         (group.id, runner)
     };
     let groups = configuration.groups.iter().map(with_earlier).collect();
-    let to_drop = |run_dir: &PathBuf| lines::to_drop(run_dir, before, &configuration.groups, runner);
+    let to_drop = |run_dir: &PathBuf| reload::to_drop(run_dir, before, &configuration.groups, runner);
     (groups, around.run_dir.iter().flat_map(to_drop).collect())
 }
 
@@ -116,9 +116,9 @@ impl Executor {
         let services = ServiceReporter::new(reports.clone());
         let network =
             ServiceNetwork::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
-        let before = around.run_dir.as_deref().and_then(lines::read).unwrap_or_default();
+        let before = around.run_dir.as_deref().and_then(reload::read).unwrap_or_default();
         let book =
-            around.run_dir.as_deref().map(|run_dir| lines::GroupsFile::new(run_dir, &configuration.groups, &before));
+            around.run_dir.as_deref().map(|run_dir| reload::GroupsFile::new(run_dir, &configuration.groups, &before));
         let commons = SharedServices::of(&configuration.groups, &before);
         let standby = StandbyFindings::new(reports.clone());
         let shared = Arc::new(ExecutorContext { network, reports, services, standby, commons, book });
@@ -320,7 +320,7 @@ impl GroupExecutor for Executor {
             }
         }
         let still = self.shared.commons.lock_all().await;
-        self.dropped.drain(..).for_each(lines::RemovedGroup::stop);
+        self.dropped.drain(..).for_each(reload::RemovedGroup::stop);
         if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
             self.shared
                 .log(LogLevel::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());

@@ -1,17 +1,17 @@
 //! Fence devices. One task per peer executes the core's fence requests, and polls the devices in between.
 
 mod agent;
+pub mod driver;
 mod error;
-mod evidence;
+mod health;
 mod http;
-mod keeper;
 mod program;
 mod secrets;
 mod stonith;
-pub mod switch;
-mod switch_tests;
+mod test_results;
 #[cfg(test)]
 mod tests;
+mod worker;
 
 pub use error::FenceError;
 
@@ -19,16 +19,16 @@ use super::asks::HeartRequest;
 use super::task::{Locked, Task};
 use super::work::TaskReport;
 use crate::protocol::{FenceDeviceStatus, Finding, FindingKind};
-use evidence::DeviceHealth;
-use keeper::{FenceTiming, FenceWorker};
+use driver::FenceDriver;
+use health::DeviceHealth;
 use std::collections::BTreeMap;
 use std::path::Path;
-use switch::FenceDriver;
-use switch_tests::FenceTestMonitor;
 use systole_config::Configuration;
 use systole_core::readiness::SafeguardCheck;
 use systole_core::{Input, NetworkResponse, NodeName};
+use test_results::FenceTestMonitor;
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
+use worker::{FenceTiming, FenceWorker};
 
 /// The queue length per peer. The core sends one request at a time, and another only after a timeout.
 const QUEUE_LENGTH: usize = 4;

@@ -26,8 +26,8 @@ use shell::ShellStore;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::{Configuration, WitnessConfig};
-use systole_core::right::{GrantTerm, WriteGrant};
-use systole_core::vote::NodeIndex;
+use systole_core::quorum::vote::NodeIndex;
+use systole_core::replica::grant::{GrantTerm, WriteGrant};
 use systole_core::{
     ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, NodeName, StoreFault, StoreHead,
 };

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_config::watching::{CheckSpec, CheckUrl};
+use systole_config::service_options::{CheckSpec, CheckUrl};
 use systole_core::{GroupId, Input, LeaderState};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;

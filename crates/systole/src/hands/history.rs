@@ -1,7 +1,7 @@
 //! The event history of this node. Each entry has a number and the latest known entry number of each peer. This vector
 //! clock orders the events of several nodes regardless of their wall clocks.
 
-mod book;
+mod entries;
 
 use super::asides::{PeerMessage, PeerSender};
 use super::keeping::StateFileWriter;
@@ -10,7 +10,7 @@ use super::work::TaskReport;
 use crate::bridge::{StartupMessage, ToHeart};
 use crate::protocol::HistoryExcerpt;
 use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess};
-use book::{GROUP, HistoryEntries};
+use entries::{GROUP, HistoryEntries};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use systole_core::{Event, MessageBody, NodeName};

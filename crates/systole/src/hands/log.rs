@@ -4,7 +4,7 @@
 mod files;
 mod limit;
 mod line;
-mod outlet;
+mod queue;
 mod stdout;
 mod syslog;
 #[cfg(test)]
@@ -15,7 +15,7 @@ use crate::bridge::{LogLevel, StartupMessage};
 use crate::text::clean;
 use limit::RepeatLimiter;
 pub use line::LogLine;
-use outlet::{LogQueue, Warn};
+use queue::{LogQueue, Warn};
 use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
@@ -120,10 +120,10 @@ impl DaemonLog {
 }
 
 /// Returns the configured targets. The default is syslog with facility `daemon`, so that there is always a log.
-fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn outlet::LogSink>> {
+fn targets(begin: &StartupMessage, syslog: &Path, warn: &Warn) -> Vec<Box<dyn queue::LogSink>> {
     let logging = &begin.configuration.logging;
     let debug = logging.debug > 0;
-    let mut all: Vec<Box<dyn outlet::LogSink>> = Vec::new();
+    let mut all: Vec<Box<dyn queue::LogSink>> = Vec::new();
     if let Some(path) = &logging.logfile
         && logging.debugfile.as_ref() != Some(path)
     {

@@ -11,15 +11,15 @@
 //! responsible for it. The frame formats are in systole-sys.
 
 mod addresses;
+mod conflicts;
 mod drift;
 mod error;
 mod handover;
+mod interference;
 pub mod kernel;
-mod ledger;
 mod neighbours;
 mod probe;
 mod reporter;
-mod rivals;
 mod service_probe;
 mod snapshot;
 mod sockets;
@@ -92,7 +92,7 @@ impl ServiceNetwork {
         vec![
             Task::spawn(upkeep::follow_events(self.addresses.clone(), placement)),
             Task::spawn(upkeep::routes::watch(self.addresses.clone())),
-            Task::spawn(rivals::watch(self.addresses.clone(), Arc::clone(&self.services), ping_nodes)),
+            Task::spawn(conflicts::watch(self.addresses.clone(), Arc::clone(&self.services), ping_nodes)),
             Task::spawn(upkeep::audit::each_second(self.addresses.clone(), groups, is_here)),
         ]
     }

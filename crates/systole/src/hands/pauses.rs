@@ -1,11 +1,11 @@
-//! Persists the maintenance state, and waits for a new heart process while groups run without one. See state/pauses.rs
+//! Persists the maintenance state, and waits for a new heart process while groups run without one. See state/maintenance.rs
 //! for the file format.
 
 use super::keeping::StateFileWriter;
 use super::work::TaskReport;
 use crate::bridge::{LogLevel, StartupMessage};
 use crate::machine::running;
-use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, pauses};
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, maintenance};
 use std::path::Path;
 use std::time::Duration;
 use systole_core::MaintenanceRecord;
@@ -39,7 +39,7 @@ impl MaintenanceFile {
         let why = match self.store.read(FILE) {
             FileContent::Absent => return None,
             FileContent::Unreadable(error) => error.to_string(),
-            FileContent::Bytes(bytes) => match pauses::parse(&bytes, wall_ms()) {
+            FileContent::Bytes(bytes) => match maintenance::parse(&bytes, wall_ms()) {
                 Some(None) if !bytes.is_empty() => {
                     // Clear the expired record, or a clock that is set back would revive it at the next start.
                     self.keeping.save(String::new);
@@ -59,7 +59,7 @@ impl MaintenanceFile {
 
     /// Schedules a write of the maintenance state.
     pub fn save(&self, pause: &MaintenanceRecord) {
-        let text = pauses::text(pause, wall_ms());
+        let text = maintenance::text(pause, wall_ms());
         self.keeping.save(|| text);
     }
 

@@ -3,8 +3,8 @@
 use super::keeping::StateFileWriter;
 use super::work::TaskReport;
 use crate::bridge::StartupMessage;
-use crate::state::{DiskDirectory, StateStore, WriterProcess, rights, rule};
-use systole_core::right::GrantRecord;
+use crate::state::{DiskDirectory, StateStore, WriterProcess, grants, rule};
+use systole_core::replica::grant::GrantRecord;
 use systole_core::{GroupId, Input, QuorumRecord};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -29,7 +29,7 @@ impl QuorumFiles {
                 .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
             rights: copies.then(|| {
                 keeping(
-                    rights::RIGHTS,
+                    grants::RIGHTS,
                     "cannot save which node has the current data, so this node cannot run without its replica",
                 )
             }),
@@ -44,7 +44,7 @@ impl QuorumFiles {
 
     /// Persists the write grants, then confirms that to the core.
     pub fn save_grants(&self, records: Vec<(GroupId, GrantRecord)>) {
-        let (Some(file), text) = (&self.rights, rights::text(&records)) else { return };
+        let (Some(file), text) = (&self.rights, grants::text(&records)) else { return };
         file.save_then(move || text, Some(TaskReport::Input(Input::GrantsWritten { records })));
     }
 }

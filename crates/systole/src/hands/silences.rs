@@ -3,9 +3,9 @@
 use super::keeping::StateFileWriter;
 use super::work::TaskReport;
 use crate::bridge::StartupMessage;
-use crate::state::silences::FILE;
-use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, silences};
-use silences::{DailyGaps, today};
+use crate::state::gaps::FILE;
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, gaps};
+use gaps::{DailyGaps, today};
 use std::time::Duration;
 use systole_core::{Input, NodeName, ObservedGaps};
 use tokio::sync::mpsc::UnboundedSender;
@@ -28,8 +28,8 @@ impl GapStatistics {
         let keepalive = begin.configuration.core.timing.keepalive();
         let book = match store.read(FILE) {
             FileContent::Bytes(bytes) => {
-                let mut book = silences::parse(&bytes, &nodes);
-                silences::change_keepalive(&mut book, silences::keepalive(&bytes).unwrap_or(keepalive), keepalive);
+                let mut book = gaps::parse(&bytes, &nodes);
+                gaps::change_keepalive(&mut book, gaps::keepalive(&bytes).unwrap_or(keepalive), keepalive);
                 book
             }
             FileContent::Absent | FileContent::Unreadable(_) => DailyGaps::default(),
@@ -41,8 +41,7 @@ impl GapStatistics {
     /// Returns the weekly summary of each known peer, to initialise the core.
     pub fn all(&self) -> Vec<Input> {
         let today = today();
-        let of =
-            |node: &NodeName| Input::Gaps { node: node.clone(), observed: silences::week(&self.book, node, today) };
+        let of = |node: &NodeName| Input::Gaps { node: node.clone(), observed: gaps::week(&self.book, node, today) };
         self.nodes.iter().filter(|node| self.book.contains_key(*node)).map(of).collect()
     }
 
@@ -52,10 +51,10 @@ impl GapStatistics {
             return None;
         }
         let today = today();
-        silences::add(&mut self.book, &node, today, observed);
-        let text = silences::keepalive_line(self.keepalive) + &silences::text(&self.book);
+        gaps::add(&mut self.book, &node, today, observed);
+        let text = gaps::keepalive_line(self.keepalive) + &gaps::text(&self.book);
         self.keeping.save(|| text);
-        let observed = silences::week(&self.book, &node, today);
+        let observed = gaps::week(&self.book, &node, today);
         Some(Input::Gaps { node, observed })
     }
 

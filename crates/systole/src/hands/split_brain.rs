@@ -8,7 +8,7 @@ use super::news::EventFormatter;
 use super::work::TaskReport;
 use crate::bridge::{LogLevel, StartupMessage};
 use crate::protocol::{Finding, FindingKind};
-use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use crate::text::several;
 use crate::time::LocalTimestamp;
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ impl SplitBrains {
             .file
             .get_or_insert_with(|| StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone()));
         let open = Vec::from_iter(self.open.clone());
-        file.save(move || rights::text(&open));
+        file.save(move || grants::text(&open));
         self.publish();
     }
 
@@ -153,7 +153,7 @@ impl SplitBrains {
 fn read(store: &StateStore<DiskDirectory>) -> Option<Vec<(GroupId, Incident)>> {
     match store.read(FILE) {
         FileContent::Absent => Some(Vec::new()),
-        FileContent::Bytes(bytes) => rights::parse(&bytes),
+        FileContent::Bytes(bytes) => grants::parse(&bytes),
         FileContent::Unreadable(_) => None,
     }
 }

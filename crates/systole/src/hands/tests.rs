@@ -1,7 +1,7 @@
 //! Tests the life cycle of the hands process over a real socket, with a scripted heart process and executor.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-mod dying;
+mod heart_crash;
 
 use super::run;
 use super::testing::{LONG, until};

@@ -1,10 +1,10 @@
 //! Monitors running services by exit events, health checks and periodic `status` calls. Each group has one task, which
 //! ends at the first failure. The core decides how to recover.
 
-mod question;
+mod health_check;
 mod server;
 
-pub use question::{HealthCheckError, ServiceHealthCheck, http_request, parse_status_line};
+pub use health_check::{HealthCheckError, ServiceHealthCheck, http_request, parse_status_line};
 
 use super::agent::process::{KILL_TIMEOUT, ProcessLock};
 use super::agent::{AgentStatus, CheckTiming, ServiceAgent};

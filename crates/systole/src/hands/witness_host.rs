@@ -2,7 +2,7 @@
 
 use super::folder::etcd::EtcdStore;
 use super::work::TaskReport;
-use crate::machine::surroundings::interfaces;
+use crate::machine::host_facts::interfaces;
 use crate::media::resolve;
 use crate::protocol::{Finding, FindingKind};
 use std::net::IpAddr;

@@ -9,7 +9,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use systole_core::Generation;
-use systole_core::record::RecordingEntry;
+use systole_core::api::record::RecordingEntry;
 
 /// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;

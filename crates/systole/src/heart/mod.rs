@@ -3,10 +3,10 @@
 //! This file does all slow start-up work before the priority is raised. Resources, mail and logs belong to the hands
 //! process.
 
-mod beating;
+mod event_loop;
 mod hands;
 mod identity;
-mod links;
+mod interfaces;
 mod load;
 mod pings;
 mod recorder;
@@ -51,7 +51,7 @@ pub fn run(start: HeartOptions) -> ExitCode {
     }
 }
 
-fn begin(start: HeartOptions) -> anyhow::Result<beating::Heart> {
+fn begin(start: HeartOptions) -> anyhow::Result<event_loop::Heart> {
     let lock = running::lock(&start.paths.run_dir)?;
     let (identity, warning) =
         identity::load(&start.paths.state_dir).context("cannot generate a node UUID from /dev/urandom")?;
@@ -105,7 +105,7 @@ fn begin(start: HeartOptions) -> anyhow::Result<beating::Heart> {
     let voters: Vec<_> =
         core.nodes.iter().cloned().chain(WitnessEndpoint::of(&start.configuration).map(|place| place.name)).collect();
     let session = WireSession::new(start.keys, &core.me, &voters, life);
-    beating::Heart::new(start.configuration, session, identity, hands, signals, lock)
+    event_loop::Heart::new(start.configuration, session, identity, hands, signals, lock)
 }
 
 /// Applies the real-time settings and returns the failures. The node also runs without them, with less precise timing.

@@ -3,7 +3,7 @@
 
 use super::hands::HandsProcess;
 use crate::protocol::{Finding, FindingKind};
-use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
 use systole_core::{Cluster, ClusterSettings, Input, Moment, NodeIdentity, Output};
 use systole_sys::wait;
 

@@ -1,6 +1,6 @@
 //! Finds listening TCP sockets and their processes, in the caller's network namespace.
 
-use super::family::ProcessStat;
+use super::processes::ProcessStat;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use std::fs::{read_dir, read_link};

@@ -1,7 +1,7 @@
 //! Detects the service manager that runs the daemon and restarts it when it exits.
 
-use super::family::ProcessStat;
-use super::surroundings::UNIT_DIRECTORIES;
+use super::host_facts::UNIT_DIRECTORIES;
+use super::processes::ProcessStat;
 use std::fs;
 use std::path::Path;
 

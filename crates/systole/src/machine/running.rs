@@ -1,8 +1,8 @@
 //! Finds the running daemon by the lock that its heart process holds. Unlike a PID file, the lock cannot be stale, and
 //! unlike the control socket, it works while the daemon is unresponsive.
 
-use super::family::ProcessStat;
-use super::surroundings;
+use super::host_facts;
+use super::processes::ProcessStat;
 use crate::paths::Paths;
 use crate::state::accepted;
 use std::fs;
@@ -75,7 +75,7 @@ fn is_ours(pid: u32) -> bool {
 
 /// Returns the local node name, determined as the daemon does.
 pub fn node(paths: &Paths) -> String {
-    let named = surroundings::named_in(&paths.config());
+    let named = host_facts::named_in(&paths.config());
     named.nodeinfo.unwrap_or(named.uname).to_lowercase()
 }
 

@@ -1,6 +1,6 @@
 //! Decisions about groups and their timed stages, as sent over the control socket.
 
-use super::tally::GroupCounters;
+use super::counters::GroupCounters;
 use serde::{Deserialize, Serialize};
 use systole_core::status::TimeoutReason;
 use systole_core::{GroupDecision, GroupId, NodeName};

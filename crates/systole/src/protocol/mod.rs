@@ -1,7 +1,8 @@
 //! The protocol of the control socket: one JSON line as the request, and one as the response.
 
+mod counters;
 pub mod decision;
-mod delivered;
+mod delivery;
 mod detail;
 mod fencing;
 mod finding;
@@ -10,10 +11,10 @@ mod history;
 pub mod level;
 pub mod lines;
 mod probe;
-mod tally;
-mod witnessing;
+mod witness;
 
-pub use delivered::DeliveryReport;
+pub use counters::GroupCounters;
+pub use delivery::DeliveryReport;
 pub use detail::{AddressConflict, FindingDetail, LostRoute, PermanentAddress, ServiceFinding, ServiceState};
 pub use fencing::FenceDeviceStatus;
 pub use finding::{Finding, NodeFindings};
@@ -21,8 +22,7 @@ pub use finding_key::{FindingKey, FindingKind};
 pub use history::{HistoryEntry, HistoryExcerpt};
 pub use level::ProtectionLevel;
 pub use probe::{ProbeMessage, ProbeOutcome, ProbedAddress};
-pub use tally::GroupCounters;
-pub use witnessing::WitnessedPairStatus;
+pub use witness::WitnessedPairStatus;
 
 use decision::GroupDecisions;
 use serde::{Deserialize, Serialize};

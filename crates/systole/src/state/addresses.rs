@@ -1,7 +1,7 @@
 //! The file `addresses`: what the host names of ha.cf last resolved to.
 //! See hands/host_names.rs for the writer.
 
-use super::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
+use super::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ fn store(state_dir: &Path) -> StateStore<DiskDirectory> {
 /// Reads the addresses. A missing or damaged file counts as empty.
 pub fn read(state_dir: &Path) -> HostAddresses {
     match store(state_dir).read(FILE) {
-        FileContent::Bytes(bytes) => rights::parse(&bytes).unwrap_or_default(),
+        FileContent::Bytes(bytes) => grants::parse(&bytes).unwrap_or_default(),
         FileContent::Absent | FileContent::Unreadable(_) => HostAddresses::new(),
     }
 }
@@ -29,5 +29,5 @@ pub fn read(state_dir: &Path) -> HostAddresses {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn write(state_dir: &Path, all: &HostAddresses) -> io::Result<()> {
-    store(state_dir).replace(FILE, rights::text(all).as_bytes())
+    store(state_dir).replace(FILE, grants::text(all).as_bytes())
 }

@@ -1,6 +1,6 @@
 //! The file `fences`: the last result of `systole fence test` for each device.
 
-use super::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
+use super::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -20,7 +20,7 @@ fn store(state_dir: &Path) -> StateStore<DiskDirectory> {
 pub fn read(state_dir: &Path) -> Option<FenceTestResults> {
     match store(state_dir).read(FENCES) {
         FileContent::Absent => Some(FenceTestResults::new()),
-        FileContent::Bytes(bytes) => rights::parse(&bytes),
+        FileContent::Bytes(bytes) => grants::parse(&bytes),
         FileContent::Unreadable(_) => None,
     }
 }
@@ -33,7 +33,7 @@ pub fn record(state_dir: &Path, fingerprint: String, result: FenceTestResult) ->
     let mut all = read(state_dir).unwrap_or_default();
     all.remove(&refusal_key(&fingerprint));
     all.insert(fingerprint, result);
-    store(state_dir).replace(FENCES, rights::text(&all).as_bytes())
+    store(state_dir).replace(FENCES, grants::text(&all).as_bytes())
 }
 
 /// Why that device did not switch when the daemon last needed it.
@@ -48,7 +48,7 @@ pub fn refusal(all: &FenceTestResults, fingerprint: &str) -> Option<String> {
 pub fn record_refusal(state_dir: &Path, fingerprint: &str, why: Option<String>) -> io::Result<()> {
     let mut all = read(state_dir).unwrap_or_default();
     all.insert(refusal_key(fingerprint), why.map_or(FenceTestResult::Never, FenceTestResult::Failed));
-    StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands).replace(FENCES, rights::text(&all).as_bytes())
+    StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands).replace(FENCES, grants::text(&all).as_bytes())
 }
 
 fn refusal_key(fingerprint: &str) -> String {

@@ -1,8 +1,8 @@
 //! Loads the state at start-up, recovers from damaged files, and saves the new generation. No disk error keeps a node
 //! from starting.
 
-use super::forms::{self, StoredIdentity};
-use super::{FileContent, GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, peers, rights, rule};
+use super::formats::{self, StoredIdentity};
+use super::{FileContent, GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, grants, peers, rule};
 use std::path::Path;
 use systole_core::{Generation, NodeIdentity, QuorumRecord, Uuid};
 
@@ -44,13 +44,13 @@ pub fn load<D: StateDisk>(
     fresh: impl FnOnce() -> std::io::Result<Uuid>,
 ) -> std::io::Result<(NodeIdentity, Vec<String>)> {
     let mut warnings = Warnings { place, said: Vec::new() };
-    let life = read_parsed(store, LIFE, forms::life);
-    let number = read_parsed(store, GENERATION, forms::generation);
+    let life = read_parsed(store, LIFE, formats::life);
+    let number = read_parsed(store, GENERATION, formats::generation);
     let (found, damage) = peers::load(store);
     let agreed = read_parsed(store, rule::RULE, rule::parse);
     // If the peers are stored but no quorum rule is, this node has never agreed to one.
     let never = agreed.damage.is_none() && !found.is_empty();
-    let records = read_parsed(store, rights::RIGHTS, rights::records);
+    let records = read_parsed(store, grants::RIGHTS, grants::records);
     let identity = NodeIdentity {
         rights: records.value.unwrap_or_default(),
         agreed: agreed.value.unwrap_or(if never { QuorumRecord::default() } else { QuorumRecord::UNKNOWN }),
@@ -68,7 +68,7 @@ pub fn load<D: StateDisk>(
         warnings.damaged(store, name, damage, &went_on);
     }
     warnings.damaged(store, rule::RULE, agreed.damage, "this node requires quorum until it reaches its peers");
-    warnings.damaged(store, rights::RIGHTS, records.damage, "the replicas on this node are treated as stale");
+    warnings.damaged(store, grants::RIGHTS, records.damage, "the replicas on this node are treated as stale");
     let broken = damage.is_some();
     warnings.damaged(store, PEERS, damage, "replayed heartbeats may be accepted until the peers are reached");
     if let Err(error) = write(store, &identity, broken.then(|| peers::text(&found))) {
@@ -92,7 +92,7 @@ fn known_uuid<D: StateDisk>(
     warnings: &mut Warnings,
 ) -> Option<Uuid> {
     let copy = life.map(|life| life.uuid);
-    let found = read_parsed(store, UUID, forms::uuid);
+    let found = read_parsed(store, UUID, formats::uuid);
     let damage = match (found.value, copy) {
         (Some(uuid), Some(copy)) if uuid != copy && differing_bits(uuid, copy) <= DAMAGED_BITS_MAX => {
             Some(format!("the file differs by a few bits from its backup copy in the state file `{LIFE}`"))
@@ -115,12 +115,12 @@ fn write<D: StateDisk>(store: &StateStore<D>, identity: &NodeIdentity, peers: Op
     let named = |name: &'static str| move |error: std::io::Error| SaveError::File(name, error);
     let life = StoredIdentity { uuid: identity.uuid, generation: identity.generation };
     let number =
-        store.replace(GENERATION, forms::generation_text(life.generation).as_bytes()).map_err(named(GENERATION));
-    let uuid = match read_parsed(store, UUID, forms::uuid).value {
+        store.replace(GENERATION, formats::generation_text(life.generation).as_bytes()).map_err(named(GENERATION));
+    let uuid = match read_parsed(store, UUID, formats::uuid).value {
         Some(kept) if kept == life.uuid => Ok(()),
         _ => store.replace(UUID, &life.uuid.0).map_err(named(UUID)),
     };
-    let copy = uuid.and_then(|()| store.replace(LIFE, forms::life_text(&life).as_bytes()).map_err(named(LIFE)));
+    let copy = uuid.and_then(|()| store.replace(LIFE, formats::life_text(&life).as_bytes()).map_err(named(LIFE)));
     let peers = peers.map_or(Ok(()), |text| store.replace(PEERS, text.as_bytes()).map_err(named(PEERS)));
     number.and(copy).and(peers)
 }

@@ -2,7 +2,7 @@
 //! groups that the peer failed to stop, so that they are not taken over when it falls silent. Each line has a checksum,
 //! because a number that is too high would lock the peer out.
 
-use super::forms::{verify_checksum, with_checksum};
+use super::formats::{verify_checksum, with_checksum};
 use super::{FileContent, PEERS, StateDisk, StateStore};
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::{Generation, GroupId, NodeName, Sequence};

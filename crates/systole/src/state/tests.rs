@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 mod faults;
-mod floors;
 mod matrix;
+mod replay;
 
-use super::forms::{self, StoredIdentity};
+use super::formats::{self, StoredIdentity};
 use super::model::{DiskImage, DiskModel, InjectedFault};
 use super::peers::{self, StoredPeer, StoredPeers};
 use super::{GENERATION, LIFE, PEERS, PersistentState, StateStore, UUID, WriterProcess, load, save};
@@ -40,8 +40,8 @@ fn lived(number: u64) -> DiskImage {
     let text = |text: String| text.into_bytes();
     [
         (UUID.into(), OLD.0.to_vec()),
-        (GENERATION.into(), text(forms::generation_text(life.generation))),
-        (LIFE.into(), text(forms::life_text(&life))),
+        (GENERATION.into(), text(formats::generation_text(life.generation))),
+        (LIFE.into(), text(formats::life_text(&life))),
         (PEERS.into(), text(peers::text(&heard(number)))),
     ]
     .into()

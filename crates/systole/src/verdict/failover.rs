@@ -1,13 +1,13 @@
 //! Decides whether the next failover would work, from the evidence that this node has.
 
+use super::availability::{GroupAvailability, availability};
 use super::safeguards::{is_unready_standby, title};
-use super::stands::{GroupAvailability, availability};
-use super::{FRESH_MS, found, joined, worst};
+use super::{FRESH_MS, findings, joined, worst};
 use crate::protocol::{Finding, NodeFindings};
 use std::fmt;
 use std::time::Duration;
 use systole_core::readiness::SafeguardHealth;
-use systole_core::right::GrantArbiter;
+use systole_core::replica::grant::GrantArbiter;
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
 
@@ -68,7 +68,7 @@ pub fn readiness<'a>(status: &'a ClusterStatus, age_ms: u64, found: &NodeFinding
     if let Some(check) = check_with(SafeguardHealth::Unknown) {
         return FailoverReadiness::SafeguardUnverified(title(check, status));
     }
-    if worst(&found::all_problems(status, age_ms, found)) > 0 {
+    if worst(&findings::all_problems(status, age_ms, found)) > 0 {
         return FailoverReadiness::Degraded;
     }
     let is_standby = |node: &NodeStatus| status.groups.iter().any(|group| can_take_over(node, group, &found.findings));

@@ -1,10 +1,10 @@
 //! Problems with groups, and descriptions of their uptime and delays.
 
-use super::stands::runs_beyond_reach;
+use super::availability::runs_beyond_reach;
 use super::{StatusProblem, degraded, down, joined};
 use crate::text::{quoted, several};
 use crate::time::{LocalTimestamp, span};
-use systole_core::replication::DetailKind;
+use systole_core::replica::data::DetailKind;
 use systole_core::status::{
     FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus, StartDelay, UptimePeriod,
 };

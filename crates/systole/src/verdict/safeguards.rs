@@ -1,6 +1,6 @@
 //! Problems with safeguards. See `systole_core::readiness` for the underlying checks.
 
-use super::voices::quorum_problems;
+use super::quorum::quorum_problems;
 use super::{StatusProblem, degraded};
 use crate::protocol::Finding;
 use crate::time::span;

@@ -1,8 +1,8 @@
 //! Routes each frame to its pair on the witness. Only the key identifies a pair, because many pairs use the same node
 //! names.
 
-use super::book::GrantFile;
-use super::duties::PairConfigChange;
+use super::configs::PairConfigChange;
+use super::grants::GrantFile;
 use crate::files::keys::wire_keys;
 use crate::machine::new_session_id;
 use crate::protocol::WitnessedPairStatus;

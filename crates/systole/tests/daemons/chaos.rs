@@ -1,11 +1,11 @@
 //! Injects random faults one at a time, so that one node can always serve, and measures outages and split brains. `make
 //! chaos` runs it and prints the seed; `CHAOS_SEED=7` repeats a run.
-mod misfortune;
+mod fault;
 
 use crate::pair::{MEDIA, TestNode, TestPair, pair_with};
 use crate::stalls::{Dice, number};
 use crate::witness::{THIRD, three};
-use misfortune::ChaosFault;
+use fault::ChaosFault;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use systole_lab::TestPermit;

@@ -146,7 +146,7 @@ impl Rack {
 }
 
 fn fence(member: &TestNode) -> serde_json::Value {
-    crate::asked::response(&member.node).unwrap_or_default()["fences"][0].clone()
+    crate::support::control_socket::response(&member.node).unwrap_or_default()["fences"][0].clone()
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Checks that Heartbeat's known vulnerabilities are absent: no traffic from an attacker on the network or the serial
 //! link disturbs the service. hostile/README.md maps each fault (F1 to F21) to its tests.
-pub mod calm;
 pub mod frames;
+pub mod quiet_period;
 
 mod agents;
 mod forged;

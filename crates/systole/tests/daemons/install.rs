@@ -3,7 +3,7 @@
 mod data;
 mod pages;
 
-use crate::unit::throwaway::{Throwaway, soon};
+use crate::lifecycle::unit::throwaway::{Throwaway, soon};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use systole_lab::{Lab, LabClient, StopSignal};

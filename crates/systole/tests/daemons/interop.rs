@@ -7,9 +7,9 @@ mod joining;
 mod media;
 mod member;
 mod moves;
-mod numbers;
 mod pair;
 mod replacement;
+mod sequence_numbers;
 mod soak;
 
 /// Defines the four tests of a scenario. `cargo test` runs the mixed cases of `short` scenarios, and none of `long`
@@ -17,18 +17,18 @@ mod soak;
 macro_rules! scenarios {
     ($(short $module:ident :: $name:ident;)*) => {
         $(mod $name {
-            scenarios!(one two_originals, $module::$name, Original, Original, #[ignore = "make interop"]);
-            scenarios!(one original_and_ours, $module::$name, Original, Ours,);
-            scenarios!(one ours_and_original, $module::$name, Ours, Original,);
-            scenarios!(one two_of_ours, $module::$name, Ours, Ours, #[ignore = "make interop"]);
+            scenarios!(one two_originals, $module::$name, Heartbeat, Heartbeat, #[ignore = "make interop"]);
+            scenarios!(one original_and_ours, $module::$name, Heartbeat, Systole,);
+            scenarios!(one ours_and_original, $module::$name, Systole, Heartbeat,);
+            scenarios!(one two_of_ours, $module::$name, Systole, Systole, #[ignore = "make interop"]);
         })*
     };
     ($(long $module:ident :: $name:ident;)*) => {
         $(mod $name {
-            scenarios!(one two_originals, $module::$name, Original, Original, #[ignore = "make interop"]);
-            scenarios!(one original_and_ours, $module::$name, Original, Ours, #[ignore = "make interop"]);
-            scenarios!(one ours_and_original, $module::$name, Ours, Original, #[ignore = "make interop"]);
-            scenarios!(one two_of_ours, $module::$name, Ours, Ours, #[ignore = "make interop"]);
+            scenarios!(one two_originals, $module::$name, Heartbeat, Heartbeat, #[ignore = "make interop"]);
+            scenarios!(one original_and_ours, $module::$name, Heartbeat, Systole, #[ignore = "make interop"]);
+            scenarios!(one ours_and_original, $module::$name, Systole, Heartbeat, #[ignore = "make interop"]);
+            scenarios!(one two_of_ours, $module::$name, Systole, Systole, #[ignore = "make interop"]);
         })*
     };
     (one $test:ident, $module:ident :: $name:ident, $alpha:ident, $beta:ident, $(#[$more:meta])?) => {
@@ -55,9 +55,9 @@ scenarios! {
     long joining::stay;
     long joining::compared;
     long joining::alone;
-    long numbers::serial_alone;
-    long numbers::losses;
-    long numbers::restarted_at_once;
+    long sequence_numbers::serial_alone;
+    long sequence_numbers::losses;
+    long sequence_numbers::restarted_at_once;
     long moves::leave_and_stay_away;
     long moves::the_idle_one_leaves;
     long moves::two_groups;

@@ -2,7 +2,7 @@
 
 mod checks;
 
-use crate::asked;
+use crate::support::control_socket;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 use systole_lab::{
@@ -311,7 +311,7 @@ impl TestNode {
 
     /// Returns the daemon's raw status, which is empty if it does not respond.
     pub fn status(&self) -> StatusJson {
-        StatusJson::read(&asked::status(&self.node)).unwrap()
+        StatusJson::read(&control_socket::status(&self.node)).unwrap()
     }
 
     /// Returns the output of `systole status --json`, which adds findings and the protection level.

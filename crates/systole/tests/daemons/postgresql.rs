@@ -1,8 +1,8 @@
 //! `postgresql-replica` with real daemons, Debian's PostgreSQL, and clients that record every committed row.
 
 pub mod disk;
+mod fault;
 mod measured;
-mod misfortune;
 mod patroni;
 mod rows;
 mod session;

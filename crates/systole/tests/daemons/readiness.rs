@@ -4,8 +4,8 @@ mod servers;
 mod standby;
 mod systemd;
 
+use crate::monitoring::notifications::wait_until_at_rest;
 use crate::pair::{CLIENT, HARESOURCES, TestNode, TestPair, pair_over, patient_pair};
-use crate::told::wait_until_at_rest;
 use std::time::{Duration, Instant};
 
 const ROUND: Duration = Duration::from_millis(250);

@@ -2,12 +2,12 @@
 //! and three-node clusters.
 
 mod alarms;
-mod beside;
 mod chaos;
+mod comparison;
 mod detection;
+pub mod directories;
 mod etcd;
 mod figures;
-pub mod folders;
 mod machine;
 mod mounts;
 mod nodes;
@@ -57,7 +57,7 @@ fn witnessed(times: &str, line: &str) -> (TestPair, TestNode) {
 }
 
 fn quorum_status(member: &TestNode) -> serde_json::Value {
-    crate::asked::status(&member.node)["voices"].take()
+    crate::support::control_socket::status(&member.node)["voices"].take()
 }
 
 /// Waits until all nodes of the pair that are on follow that rule.

@@ -11,8 +11,8 @@
 //! absent.
 
 use super::{SplitParts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
-use systole_core::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
-use systole_core::vote::{
+use systole_core::message::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
+use systole_core::quorum::vote::{
     ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, StoreChallenge, StoreHead, Vote,
 };
 

@@ -2,7 +2,7 @@
 //! replays.
 #![allow(clippy::unwrap_used)]
 
-use super::speaking::hears;
+use super::send::hears;
 use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;

@@ -1,16 +1,16 @@
 //! The rules, one per module. Each is a function from the file tree to its violations.
 
-mod arrows;
-mod circles;
 mod comments;
+mod cycles;
+mod dependencies;
 mod docs;
 mod ignored;
+mod layers;
 mod mutants;
 mod phrases;
 mod purity;
 mod roots;
 mod shape;
-mod walls;
 mod words;
 
 use super::finding::TidyViolation;
@@ -19,8 +19,8 @@ use super::tree::SourceTree;
 /// Runs all rules, and sorts the violations by location.
 pub fn all(tree: &SourceTree) -> Vec<TidyViolation> {
     let rules = [
-        arrows::check,
-        circles::check,
+        dependencies::check,
+        cycles::check,
         comments::check,
         docs::check,
         ignored::check,
@@ -29,7 +29,7 @@ pub fn all(tree: &SourceTree) -> Vec<TidyViolation> {
         purity::check,
         roots::check,
         shape::check,
-        walls::check,
+        layers::check,
         words::check,
     ];
     let mut findings: Vec<TidyViolation> = rules.iter().flat_map(|rule| rule(tree)).collect();

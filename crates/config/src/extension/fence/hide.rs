@@ -2,7 +2,7 @@
 
 use crate::diagnostic::{Diagnostic, FileKind};
 use crate::suggest::nearest;
-use crate::words::{SourceWord, ha_cf_separator, words};
+use crate::syntax::words::{SourceWord, ha_cf_separator, words};
 
 const HIDDEN: &str = "***";
 /// Diagnostic codes whose messages quote at most the first word of the line.

@@ -3,7 +3,7 @@
 
 use super::device::SecretValue;
 use super::error::{FenceOptionError, FenceSyntaxError};
-use crate::tokens::{Quotes, SettingToken, name_and_value};
+use crate::syntax::tokens::{Quotes, SettingToken, name_and_value};
 
 /// The options in line order, with lower-case names.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Parses `#@ witness etcd:https://A:2379,B:2379,C:2379/PREFIX [cacert=/FILE] [cert=/FILE key=/FILE]`.
 
 use super::{host_and_port, path};
-use crate::words::SourceWord;
+use crate::syntax::words::SourceWord;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;

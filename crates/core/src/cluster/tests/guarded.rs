@@ -1,8 +1,8 @@
 //! Tests in which the core is forced to misbehave: the guard vetoes the output, and the cluster keeps working.
 
 use super::world::{TestCluster, secs};
+use crate::api::output::Assertion;
 use crate::group::GroupStep;
-use crate::output::Assertion;
 use crate::{ClaimState, Event, Input, JobKind, Output};
 
 #[test]

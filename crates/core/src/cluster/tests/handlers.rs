@@ -1,9 +1,9 @@
 //! A replication handler that requests the write grant blocks writes until the response, so it must always get one.
 
 use super::world::{TestCluster, secs};
-use crate::copies::LocalReplica;
-use crate::right::{GrantRecords, ReplicaSettings};
-use crate::vote::NodeIndex;
+use crate::quorum::vote::NodeIndex;
+use crate::replica::LocalReplica;
+use crate::replica::grant::{GrantRecords, ReplicaSettings};
 use crate::{Cluster, ClusterRequest, ClusterResponse, GroupId, Input, Moment, Output, RequestId};
 
 const HANDLER: RequestId = RequestId(7);

@@ -1,7 +1,7 @@
 //! Tests of maintenance: nothing moves during it, it ends by itself, and each group then runs on one node.
 
 use super::world::{KEY, TestCluster, millis, name, secs};
-use crate::output::GroupChange;
+use crate::api::output::GroupChange;
 use crate::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, Event, GroupId, Input, JobOutcome, RequestId,
 };

@@ -1,13 +1,13 @@
 //! Tests of sequence numbers with a scripted legacy peer: acknowledgements and retransmissions.
 
-mod anew;
-pub(super) mod beside;
+pub(super) mod fixture;
 mod freshness;
-mod lives;
+mod incarnations;
+mod reused_generation;
 
 use super::world::{millis, name, secs};
 use crate::{Event, Message, MessageBody, NodeState, Sequence};
-use beside::{LegacyFixture, OURS, THEIRS, status};
+use fixture::{LegacyFixture, OURS, THEIRS, status};
 
 fn rexmit(number: u64) -> MessageBody {
     MessageBody::Rexmit { first: Sequence(number), last: Sequence(number) }

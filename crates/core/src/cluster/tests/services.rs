@@ -2,7 +2,7 @@
 
 use super::overtaken::forged;
 use super::world::{KEY, LINKS, TestCluster, millis, name, secs};
-use crate::output::GroupChange;
+use crate::api::output::GroupChange;
 use crate::{ClaimState, Event, GroupId, Input, JobId, JobOutcome, LinkName, Moment};
 use std::time::Duration;
 

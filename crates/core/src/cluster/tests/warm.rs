@@ -1,7 +1,7 @@
 //! Tests of warm services: they run on both nodes, and a node without them cannot take the group.
 
 use super::world::{KEY, TestCluster, name, secs};
-use crate::output::GroupChange;
+use crate::api::output::GroupChange;
 use crate::{ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, WarmState};
 
 const WHY: &str = "apache2: its main process has ended";

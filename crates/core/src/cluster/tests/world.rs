@@ -1,8 +1,8 @@
 //! A simulated cluster for tests, with message delays, jobs that take time, and a virtual clock.
 
+mod network;
 mod outputs;
-mod passing;
-mod wires;
+mod time;
 
 use crate::cluster::{Cluster, NodeIdentity};
 use crate::{
@@ -354,7 +354,7 @@ impl TestCluster {
 
     pub fn send(&mut self, me: &NodeName, message: &Message) {
         let speaker = self.nodes[me].core.as_ref().filter(|_| self.earlier.contains(me));
-        let earlier = speaker.map(|speaker| passing::as_first_version(message, speaker));
+        let earlier = speaker.map(|speaker| time::as_first_version(message, speaker));
         let message = earlier.as_ref().unwrap_or(message);
         let others: Vec<NodeName> = self.nodes.keys().filter(|n| *n != me).cloned().collect();
         for to in others {

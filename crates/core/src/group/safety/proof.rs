@@ -1,7 +1,7 @@
 //! Accessors of `SafeToTake`.
 
 use super::{ReleaseReason, SafeToTake, StartEvidence};
-use crate::cause::StartCause;
+use crate::api::cause::StartCause;
 use crate::names::{GroupId, NodeName};
 
 impl SafeToTake {

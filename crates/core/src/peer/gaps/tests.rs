@@ -2,7 +2,7 @@
 
 use super::GapTracker;
 use crate::Moment;
-use crate::fastdead::ObservedGaps;
+use crate::peer::fastdead::ObservedGaps;
 use std::time::Duration;
 
 const fn ms(ms: u64) -> Duration {

@@ -1,8 +1,8 @@
 //! Moves the cores forward in time without simulating the heartbeats in between.
 
 use super::snapshot::CoreSnapshot;
-use crate::brain::NodeLogic;
 use crate::node::SimNode;
+use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use std::sync::Arc;
 use systole_core::{Cluster, Input, Message, MessageBody, Output};

@@ -2,13 +2,14 @@
 
 use super::jump::Shift;
 use super::{REPLICATION_ROUNDS, beat_of};
-use crate::acting::witness::WitnessTraffic;
+use crate::actions::witness::WitnessTraffic;
 use crate::clock::SECOND;
+use crate::network::environment;
+use crate::network::frame::InFlightFrame;
 use crate::network::{NetworkConditions, SimLinkKind};
-use crate::parcel::InFlightFrame;
-use crate::queue::EventQueue;
+use crate::node::leaders;
+use crate::world::queue::EventQueue;
 use crate::world::{ScheduledEvent, SimWorld};
-use crate::{leaders, outside};
 
 /// The effect of a jump on a pending event.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +61,9 @@ impl SimWorld {
             ScheduledEvent::HostProbe { node, other } => {
                 self.idle_host_probe_period(*node, *other).map_or(Treatment::Limits, Treatment::Repeats)
             }
-            ScheduledEvent::NeighbourProbe { node, .. } => repeats_if(self.has_reported_outside(*node), outside::ROUND),
+            ScheduledEvent::NeighbourProbe { node, .. } => {
+                repeats_if(self.has_reported_outside(*node), environment::ROUND)
+            }
             ScheduledEvent::LeaderCheck { node, .. } => repeats_if(self.has_reported_leaders(*node), leaders::PERIOD),
             _ => Treatment::Limits,
         }

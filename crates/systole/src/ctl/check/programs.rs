@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use systole_config::watching::CheckSpec;
+use systole_config::service_options::CheckSpec;
 use systole_config::{Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
 
 /// Returns a warning for each missing or non-executable program of a group that may run on this node.

@@ -39,7 +39,7 @@ fn check(root: &Path, fix: bool) -> ExitCode {
 
 /// Returns the text output and the JSON output.
 fn output(root: &Path) -> (String, String) {
-    let (sources, around) = surroundings::gather(&paths(root));
+    let (sources, around) = host_facts::gather(&paths(root));
     let outcome = CheckReport { reading: read(&sources, &around), applied: None, failed: None };
     (outcome.human(&sources, &around, &Renderer::plain()), outcome.json(&around))
 }
@@ -127,7 +127,7 @@ fn a_program_that_cannot_run_here_gets_a_warning() {
     ] {
         let haresources = format!("beta 192.0.2.9/24/lo apache {rest}\n");
         let root = directory("node alpha beta\nucast lo 192.0.2.7\n", &haresources, "auth 1\n1 crc\n", 0o600);
-        let (sources, mut around) = surroundings::gather(&paths(root.path()));
+        let (sources, mut around) = host_facts::gather(&paths(root.path()));
         around.catalogue.ocf.insert(("heartbeat".into(), "Filesystem".into()));
         let found = programs::findings(&read(&sources, &around).configuration.unwrap());
         assert_eq!(found.len(), usize::from(expected.is_some()), "{rest}: {found:?}");

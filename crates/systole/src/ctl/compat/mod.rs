@@ -30,7 +30,7 @@ pub fn by_name(name: &str) -> Option<fn() -> ExitCode> {
         "hb_delnode" => nodes::delete,
         "hb_setweight" => nodes::set_weight,
         "hb_setsite" => nodes::set_site,
-        "drbd-peer-outdater" => || super::copy::outdate_peer(&paths()),
+        "drbd-peer-outdater" => || super::setup::replica::outdate_peer(&paths()),
         "heartbeat" => heartbeat::main,
         _ => return None,
     };

@@ -1,8 +1,8 @@
 //! `hb_standby` and `hb_takeover`. Unlike Heartbeat's scripts, they wait for the result and print it.
 
 use super::{log_line, status};
-use crate::ctl::ask::outcome;
 use crate::ctl::client::ControlClient;
+use crate::ctl::operate::switchover::outcome;
 use crate::text::clean;
 use std::process::ExitCode;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! systole-core; nothing is simulated here.
 
 use super::{json, table, without_host_facts};
-use crate::machine::{running, surroundings};
+use crate::machine::{host_facts, running};
 use crate::paths::Paths;
 use crate::protocol::level::{LevelFaults, ProtectionLevel};
 use crate::text::clean;
@@ -81,7 +81,7 @@ fn of(safeguards: &Safeguards, idle: &BTreeSet<LinkName>) -> Option<(RehearsedLe
 /// # Errors
 /// The configuration is unreadable, differs from the daemon's, or has no working link.
 pub fn from_files(paths: &Paths, node: &NodeName, faults: LevelFaults) -> anyhow::Result<ProtectionLevel> {
-    let (sources, around) = surroundings::gather(paths);
+    let (sources, around) = host_facts::gather(paths);
     let (sources, around) = without_host_facts(sources, around);
     let reading = systole_config::read(&sources, &HostFacts { uname: node.to_string(), ..around });
     let configuration = reading.configuration.context("the configuration cannot be read; run `systole check`")?;

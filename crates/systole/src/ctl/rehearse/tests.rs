@@ -1,7 +1,7 @@
 //! Tests of `rehearse` and `plan` on real configuration directories.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::situation::tests_only as told;
+use super::plan::tests_only as told;
 use super::*;
 use crate::protocol::level::{LevelFaults, ProtectionLevel};
 use crate::samples;
@@ -252,7 +252,7 @@ fn check_says_what_expire_off_costs() {
     let root = pair(&format!("{MEDIA}#@ expire off\n"));
     fs::write(root.path().join("authkeys"), "auth 1\n1 sha1 correct-horse-battery\n").unwrap();
     fs::set_permissions(root.path().join("authkeys"), fs::Permissions::from_mode(0o600)).unwrap();
-    let (sources, around) = surroundings::gather(&paths(root.path()));
+    let (sources, around) = host_facts::gather(&paths(root.path()));
     // Ignore the interfaces and ports of the test host.
     let around = HostFacts { uname: "alpha".into(), my_uid: around.my_uid, ..HostFacts::default() };
     let text = level::render_text(&systole_config::read(&sources, &around).configuration.unwrap(), &Default::default());
@@ -264,7 +264,7 @@ fn check_says_what_expire_off_costs() {
 #[test]
 fn check_advises_to_repair_a_link_rather_than_to_add_one() {
     let root = pair(MEDIA);
-    let (sources, around) = surroundings::gather(&paths(root.path()));
+    let (sources, around) = host_facts::gather(&paths(root.path()));
     let (sources, around) = without_host_facts(sources, around);
     let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
     let down = [systole_core::LinkName("/dev/ttyS0".into())].into();
@@ -277,7 +277,7 @@ fn check_advises_to_repair_a_link_rather_than_to_add_one() {
 fn check_and_rehearse_print_the_same_level_for_programs() {
     let root = pair("bcast eth0\n");
     let stage = stage(&paths(root.path()), "").unwrap();
-    let (sources, around) = surroundings::gather(&paths(root.path()));
+    let (sources, around) = host_facts::gather(&paths(root.path()));
     let (sources, around) = without_host_facts(sources, around);
     let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
     let mut checked = level::render_json(&reading.configuration.unwrap(), &Default::default()).unwrap();

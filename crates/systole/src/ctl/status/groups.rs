@@ -4,14 +4,14 @@ use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, aligned, paint, pla
 use crate::protocol::Finding;
 use crate::text::clean;
 use crate::time::span;
+use crate::verdict::availability::runs_beyond_reach;
 use crate::verdict::detection;
 use crate::verdict::safeguards::is_unready_standby;
-use crate::verdict::stands::runs_beyond_reach;
 use crate::verdict::{joined, replica_state, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use systole_core::replication::DetailKind;
-use systole_core::right::GrantArbiter;
+use systole_core::replica::data::DetailKind;
+use systole_core::replica::grant::GrantArbiter;
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 

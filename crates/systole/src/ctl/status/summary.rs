@@ -1,13 +1,13 @@
-//! The default output of `systole status`: at most ten lines for a healthy cluster. See page.rs for `--verbose`.
+//! The default output of `systole status`: at most ten lines for a healthy cluster. See detailed.rs for `--verbose`.
 
+use super::detailed::{self, StatusStyle};
 use super::groups::groups;
-use super::page::{self, StatusStyle};
-use super::seen::StatusReport;
+use super::report::StatusReport;
 use super::table::{BOLD, GREEN, YELLOW, paint};
 use crate::protocol::ProtectionLevel;
 use crate::text::clean;
 use crate::verdict::failover::{FailoverReadiness, readiness};
-use crate::verdict::{joined, since, voices, worst};
+use crate::verdict::{joined, quorum, since, worst};
 use std::collections::BTreeMap;
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{ClaimState, NodeState};
@@ -26,9 +26,9 @@ pub fn summary(seen: &StatusReport, colour: bool) -> String {
         format!("{}{}\n", paint(&format!("{label:<11}"), BOLD, colour), paint(&clean(text, 20_000), tone, colour))
     };
 
-    let mut out = page::verdict_line(status, &troubles, colour) + "\n";
-    page::warnings(&mut out, seen, &troubles, StatusStyle { colour, verbose: false });
-    for advice in status.nodes.iter().filter_map(page::deadtime_advice) {
+    let mut out = detailed::verdict_line(status, &troubles, colour) + "\n";
+    detailed::warnings(&mut out, seen, &troubles, StatusStyle { colour, verbose: false });
+    for advice in status.nodes.iter().filter_map(detailed::deadtime_advice) {
         out += &format!("  {} {advice}\n", paint("!", YELLOW, colour));
     }
     if worst(&troubles) > 0 || status.groups.iter().any(needs_detail) {
@@ -43,7 +43,7 @@ pub fn summary(seen: &StatusReport, colour: bool) -> String {
     }
     let nodes: Vec<String> = status.nodes.iter().filter(|one| one.state != NodeState::Ping).map(node).collect();
     out += &line("Nodes:", &nodes.join(", "), "");
-    out += &line("Quorum:", &voices::quorum(status), "");
+    out += &line("Quorum:", &quorum::quorum(status), "");
     let tone = if matches!(failover, FailoverReadiness::Ready { .. }) { GREEN } else { YELLOW };
     out + &line("Failover:", &failover.to_string(), tone)
 }

@@ -4,7 +4,7 @@
 mod summary;
 mod warm;
 
-use super::page::StatusStyle;
+use super::detailed::StatusStyle;
 use super::{StatusArgs, StatusReport, for_people};
 use crate::protocol::level::LevelDetail;
 use crate::protocol::{ControlReply, ControlResponse, FindingDetail, ServiceFinding, ServiceState};
@@ -36,7 +36,7 @@ fn page(
     colour: bool,
 ) -> String {
     let seen = StatusReport { protection: keys.cloned(), ..seen(status, age_ms) };
-    super::page::page(&seen, troubles, StatusStyle { colour, verbose: true })
+    super::detailed::page(&seen, troubles, StatusStyle { colour, verbose: true })
 }
 
 /// Each case has a name, a change to a healthy status, the exit status, and part of the first problem's message.

@@ -1,9 +1,9 @@
 //! Caches the view for all open pages, so that the load on the daemon and its peer does not grow with their number.
 
-use super::others::{self, NodePageLink};
-use super::{picture, view};
+use super::node_links::{self, NodePageLink};
+use super::{snapshot, view};
 use crate::ctl::client::{ControlClient, History};
-use crate::ctl::history::NodeHistories;
+use crate::ctl::inspect::history::NodeHistories;
 use crate::ctl::status::StatusReport;
 use crate::paths::Paths;
 use hyper::body::Bytes;
@@ -38,16 +38,16 @@ impl ViewCache {
     /// Builds and caches the view for a new status.
     pub async fn renew(
         &mut self,
-        seen: Result<StatusReport, picture::StatusError>,
+        seen: Result<StatusReport, snapshot::StatusError>,
         paths: &Paths,
         places: &[SocketAddr],
     ) -> Bytes {
         let view = match seen {
             Ok(seen) => {
                 let (paths, places, copy) = (paths.clone(), places.to_vec(), seen.clone());
-                let state = picture::without_ages(&picture::object(&seen));
+                let state = snapshot::without_ages(&snapshot::object(&seen));
                 self.stories.renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default()).await;
-                self.others.renew(Value::Null, move || others::find(&places, &copy)).await;
+                self.others.renew(Value::Null, move || node_links::find(&places, &copy)).await;
                 view::of(&seen, &self.stories.value)
             }
             Err(why) => view::without_daemon(why.to_string()),

@@ -2,7 +2,7 @@
 
 use crate::ctl::status::StatusReport;
 use crate::protocol::{AddressConflict, GroupCounters};
-use crate::verdict::stands::{GroupAvailability, availability};
+use crate::verdict::availability::{GroupAvailability, availability};
 use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -1,9 +1,9 @@
 //! The server of `systole web`: accepts connections, queries the daemon, and feeds the event streams.
 
 use super::access::AccessPolicy;
-use super::answer::{self, HttpResponse};
 use super::cache::ViewCache;
-use super::picture::{self, StatusError};
+use super::routes::{self, HttpResponse};
+use super::snapshot::{self, StatusError};
 use crate::ctl::status::StatusReport;
 use crate::paths::Paths;
 use anyhow::Context;
@@ -128,7 +128,7 @@ async fn accept(listener: TcpListener, server: Arc<WebServer>, places: Arc<Semap
 async fn serve(stream: TcpStream, server: Arc<WebServer>) {
     let answering = service_fn(move |request| {
         let server = Arc::clone(&server);
-        async move { Ok::<HttpResponse, Infallible>(answer::answer(&server, &request).await) }
+        async move { Ok::<HttpResponse, Infallible>(routes::answer(&server, &request).await) }
     });
     let mut connection = http1::Builder::new();
     connection.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).max_buf_size(16 * 1024);
@@ -159,7 +159,7 @@ impl WebServer {
         let asked = async {
             let place = self.questions.acquire().await.map_err(|_| StatusError::Aborted)?;
             let paths = self.paths.clone();
-            let seen = tokio::task::spawn_blocking(move || picture::fetch(&paths)).await;
+            let seen = tokio::task::spawn_blocking(move || snapshot::fetch(&paths)).await;
             drop(place);
             seen.map_err(|_| StatusError::Aborted)?
         };
@@ -193,12 +193,12 @@ impl WebServer {
                 known = Value::Null;
             } else {
                 let picture = match self.fetch_status().await {
-                    Ok(seen) => picture::object(&seen),
+                    Ok(seen) => snapshot::object(&seen),
                     Err(why) => {
                         serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why.to_string() })
                     }
                 };
-                let lasting = picture::without_ages(&picture);
+                let lasting = snapshot::without_ages(&picture);
                 if lasting != known || said.elapsed() >= MAX_SNAPSHOT_INTERVAL {
                     (known, said) = (lasting, tokio::time::Instant::now());
                     self.pictures.send_replace(picture.to_string().into());

@@ -1,14 +1,14 @@
 //! Builds the content of the status page, which the browser only renders. This JSON is not a stable interface.
 
-use super::others::NodePageLink;
-use crate::ctl::history::{self, NodeHistories};
+use super::node_links::NodePageLink;
+use crate::ctl::inspect::history::{self, NodeHistories};
 use crate::ctl::status::StatusReport;
 use crate::exit;
 use crate::protocol::decision::DecisionOutcome;
 use crate::text::{clean, several};
 use crate::time::{LocalTimestamp, span};
-use crate::verdict::stands::{GroupAvailability, availability, why_down};
-use crate::verdict::{self, StatusProblem, joined, safeguards, since, voices};
+use crate::verdict::availability::{GroupAvailability, availability, why_down};
+use crate::verdict::{self, StatusProblem, joined, quorum, safeguards, since};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,7 +102,7 @@ pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
         safeguards: status.safeguards.iter().map(|check| safeguard(check, status)).collect(),
         history: days(stories, now_ms),
         remarks: remarks
-            .chain(status.quorum.iter().map(|_| format!("Quorum: {}", voices::quorum(status))))
+            .chain(status.quorum.iter().map(|_| format!("Quorum: {}", quorum::quorum(status))))
             .chain(seen.level.iter().map(|level| level.text.replace("\n  ", "; ")))
             .collect(),
         ..PageView::default()
@@ -257,7 +257,7 @@ fn witness(all: &QuorumStatus) -> Option<ViewRow> {
         name: voice.name.clone(),
         tone,
         state: state.to_owned(),
-        note: Some(voices::describe_vote(voice)),
+        note: Some(quorum::describe_vote(voice)),
         links: Vec::new(),
         witness: true,
     })

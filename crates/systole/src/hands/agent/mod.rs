@@ -1,33 +1,33 @@
 //! A common interface to the four kinds of service: scripts, OCF agents, systemd units and the built-in Apache driver.
 //! The executor handles ordering and retries.
 
+pub mod async_fd;
 pub mod capture;
 pub mod environment;
-mod limits;
 mod names;
 pub mod ocf;
 pub mod orphans;
+pub mod preflight;
 pub mod process;
-pub mod readiness;
 pub mod script;
-pub mod startable;
 pub mod systemd;
+mod timeouts;
 mod trust;
 
 use crate::hands::copy::ReplicaHandle;
 use crate::hands::native::apache::ApacheDriver;
-use crate::machine::family::LeftoverGroup;
+use crate::machine::processes::LeftoverGroup;
 use environment::ScriptEnvironment;
-pub use limits::ActionTimeouts;
 use process::{CallError, FinishedProcess, ProcessLock, describe_exit};
 use script::{ResourceScript, StatusConvention};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use systole_config::watching::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
+use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
 use systole_config::{Resource, ResourceKind, ServiceOptions};
 use systole_core::RetryLimit;
+pub use timeouts::ActionTimeouts;
 use tokio::time::Instant;
 
 pub use trust::trusted;

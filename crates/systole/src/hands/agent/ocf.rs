@@ -2,7 +2,7 @@
 
 use super::environment::{OCF_ROOT, ScriptEnvironment};
 use super::process::{CallError, FinishedProcess, ProcessLock, ProgramCall, describe_exit};
-use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge, startable};
+use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge, preflight};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -178,10 +178,10 @@ impl OcfAgent {
     ///
     /// # Errors
     /// Returns the reason why a start would fail.
-    pub async fn validate(&self, deadline: Duration) -> Result<(), startable::PreflightError> {
+    pub async fn validate(&self, deadline: Duration) -> Result<(), preflight::PreflightError> {
         self.arguments.clone()?;
         let answer = self.run("validate-all", deadline, Duration::ZERO, &ProcessLock::default()).await;
-        startable::config_test_result(&format!("{} validate-all", self.path.display()), answer, |code| {
+        preflight::config_test_result(&format!("{} validate-all", self.path.display()), answer, |code| {
             matches!(code, 0 | 3 | 7 | 8)
         })
     }

@@ -1,8 +1,8 @@
 //! Kills agent processes that survived a killed daemon. Otherwise a new start would run beside the old one, and one of
 //! them would fail. Daemons that a completed start left running are not affected.
 
-use crate::machine::family;
-use crate::machine::family::ProcessStat;
+use crate::machine::processes;
+use crate::machine::processes::ProcessStat;
 use rustix::process::{Pid, Signal};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -30,7 +30,7 @@ fn kill_recorded(place: &Path) {
         let pid = file.file_name().and_then(|name| name.to_str()?.parse().ok());
         let same = |kin: &ProcessStat| std::fs::read_to_string(&file).is_ok_and(|text| text == kin.started.to_string());
         if let Some(leader) = pid.and_then(ProcessStat::of).filter(same).and_then(|kin| Pid::from_raw(kin.pid)) {
-            family::signal(leader, Signal::KILL);
+            processes::signal(leader, Signal::KILL);
         }
         let _ = std::fs::remove_file(&file);
     }

@@ -8,8 +8,8 @@ use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::PATH;
 use crate::hands::agent::orphans::AgentPidFile;
 use crate::hands::agent::trusted;
-use crate::machine::family;
-use crate::machine::family::LeftoverGroup;
+use crate::machine::processes;
+use crate::machine::processes::LeftoverGroup;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal};
 use std::convert::Infallible;
@@ -341,7 +341,7 @@ fn keep_open(pipe: Receiver) {
 
 async fn kill_and_reap(child: &mut Child) {
     if let Some(group) = group_of(child) {
-        family::signal(group, Signal::KILL);
+        processes::signal(group, Signal::KILL);
     }
     let _ = child.start_kill();
     let _ = timeout(KILL_TIMEOUT, child.wait()).await;

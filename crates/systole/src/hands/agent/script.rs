@@ -1,13 +1,13 @@
 //! Runs Heartbeat resource scripts (`resource.d`) and LSB init scripts, and tracks how reliable their `status` is. See
-//! answer.rs for parsing its output.
+//! status_output.rs for parsing its output.
 
-mod answer;
+mod status_output;
 
 use super::environment::ScriptEnvironment;
 use super::process::{CallError, FinishedProcess, ProcessLock, ProgramCall, describe_exit};
 use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge};
 use crate::hands::task::Locked;
-use crate::machine::family::{OrphanProcesses, process_snapshot};
+use crate::machine::processes::{OrphanProcesses, process_snapshot};
 use crate::machine::scripts::calls_systemctl;
 use crate::machine::scripts::lacks_status_action;
 use std::collections::BTreeSet;
@@ -104,7 +104,7 @@ impl ResourceScript {
         }
         let mut answer = self.run(AgentAction::Status, &[], limits, turn).await;
         // Debian's init scripts redirect to systemd, which may not know the real state.
-        if answer.as_ref().is_ok_and(|finished| answer::is_uninformative(&finished.output.text())) {
+        if answer.as_ref().is_ok_and(|finished| status_output::is_uninformative(&finished.output.text())) {
             answer = self.run(AgentAction::Status, &[("SYSTEMCTL_SKIP_REDIRECT", "1")], limits, turn).await;
         }
         let state = match answer {
@@ -138,7 +138,7 @@ impl ResourceScript {
             return AgentStatus::Unknown(format!("status is unknown{}", finished.output.error_suffix()));
         }
         let text = finished.output.text();
-        let (says, moves) = (answer::runs(&text, self.contract), answer::transition(&text));
+        let (says, moves) = (status_output::runs(&text, self.contract), status_output::transition(&text));
         let denies = says == Some(false) && moves.is_none() && matches!(code, 1..=3);
         self.stopped_code.store(if denies { code } else { 0 }, Relaxed);
         if let Some(state) = moves {

@@ -1,16 +1,16 @@
 //! Starts, stops and monitors systemd units over D-Bus, without running systemctl.
 
 mod bus;
-mod course;
+mod history;
 mod job;
 mod journal;
+mod preflight;
 mod processes;
-mod seen;
+mod snapshot;
 mod start;
-mod startable;
 mod stop;
+mod tree;
 mod watch;
-mod whole;
 
 use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus};
 use crate::hands::task::Locked;
@@ -22,8 +22,8 @@ use std::time::Duration;
 use systole_core::RetryLimit;
 use systole_sys::wait::wall_ms;
 use tokio::time::timeout;
+use tree::UnitTree;
 pub use watch::StateCallback;
-use whole::UnitTree;
 
 /// The timeout of a query whose result is optional.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);

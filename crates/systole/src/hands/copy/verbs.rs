@@ -1,6 +1,6 @@
 //! Calls the verbs that a replica script has in addition to `start`, `stop` and `status`.
 
-use super::answer::{ScriptAnswer, StepReader};
+use super::output::{ScriptAnswer, StepReader};
 use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::ScriptEnvironment;
 use crate::hands::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 use systole_config::{Configuration, LinkConfig, ResourceGroup};
-use systole_core::right::SyncState;
+use systole_core::replica::grant::SyncState;
 use tokio::sync::watch;
 
 /// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.

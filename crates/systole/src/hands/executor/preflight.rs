@@ -9,7 +9,7 @@ use super::standby::StandbyFindings;
 pub use super::standby::cannot_take_over;
 use crate::hands::agent::ServiceAgent;
 use crate::hands::agent::environment::ScriptEnvironment;
-use crate::hands::agent::startable::AbsentDependencies;
+use crate::hands::agent::preflight::AbsentDependencies;
 use crate::hands::agent::systemd::SystemdBus;
 use crate::hands::network::kernel;
 use crate::protocol::{FindingKey, FindingKind};

@@ -1,9 +1,9 @@
 //! The runtime state of one group on this node, and the dispatch of its jobs. See start.rs and stop.rs for the steps.
 
 use super::ExecutorContext;
-use super::common::{self, DiskMember, SharedService};
 use super::member::GroupMember;
 use super::order::StopOrder;
+use super::shared_services::{self, DiskMember, SharedService};
 use super::stop::StopScope;
 use crate::bridge::LogLevel;
 use crate::hands::agent::ServiceAgent;
@@ -13,7 +13,7 @@ use crate::hands::services::{ActivityGuard, ServiceActivity};
 use crate::hands::task::{Locked, Task};
 use crate::hands::watching::{self, ServiceHealthCheck};
 use crate::hands::work::TaskReport;
-use crate::machine::family::LeftoverGroup;
+use crate::machine::processes::LeftoverGroup;
 use crate::protocol::decision::DecisionStage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -131,7 +131,7 @@ impl GroupRunner {
         let possible = pair && services.peek().is_some() && services.all(GroupMember::is_warm);
         let handover =
             possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
-        let (commons, disks) = (shared.commons.among(group, &members), common::disks(group, &members));
+        let (commons, disks) = (shared.commons.among(group, &members), shared_services::disks(group, &members));
         GroupRunner {
             id: group.id,
             key: group.key.clone(),

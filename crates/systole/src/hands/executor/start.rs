@@ -1,19 +1,19 @@
 //! Starts a group's members from left to right, skipping those that already run. The first failure rolls back the whole
 //! group.
 
-use super::common::SharedServiceGuard;
 use super::error::{MemberStartError, StuckMember, UnverifiedStart, stop_outcome};
 use super::member::GroupMember;
 use super::order::StopOrder;
 use super::preflight::address_problem;
 use super::runner::{GroupPresence, GroupRunner};
+use super::shared_services::SharedServiceGuard;
 use super::stop::{StopCause, StopScope};
 use crate::bridge::LogLevel;
 use crate::hands::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, ServiceAgent};
 use crate::hands::native::mailto::MailOccasion;
 use crate::hands::services::ServiceActivity;
 use crate::hands::task::poll_until;
-use crate::machine::family::ticks_now;
+use crate::machine::processes::ticks_now;
 use crate::protocol::decision::{DecisionStage, StageKind};
 use std::time::Duration;
 use systole_core::JobOutcome;

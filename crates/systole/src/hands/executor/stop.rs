@@ -1,17 +1,17 @@
 //! Stops a group's members from right to left, continuing after failures. Each stop is retried until its timeout, and
 //! then the service's processes are killed.
 
-use super::common::{DiskMember, SharedServiceGuard};
 use super::error::{MemberStopError, StuckMember, stop_outcome};
 use super::member::GroupMember;
 use super::order::StopOrder;
 use super::runner::{GroupPresence, GroupRunner};
+use super::shared_services::{DiskMember, SharedServiceGuard};
 use crate::bridge::LogLevel;
 use crate::hands::agent::{AgentAction, AgentStatus, ServiceAgent};
 use crate::hands::native::mailto::{MailOccasion, MailTo};
 use crate::hands::services::ServiceActivity;
 use crate::hands::task::poll_until;
-use crate::machine::family::LeftoverGroup;
+use crate::machine::processes::LeftoverGroup;
 use crate::protocol::decision::{DecisionStage, StageKind};
 use rustix::process::Signal;
 use std::time::Duration;

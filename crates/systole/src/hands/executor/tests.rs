@@ -8,11 +8,11 @@ use crate::hands::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
 use systole_config::{Resource, ResourceKind};
 
-mod common;
-mod heartless;
+mod heart_exit;
+mod monitoring;
 mod order;
+mod shared_services;
 mod warm;
-mod watched;
 
 fn usual() -> ExecutorOptions {
     with_limits(LONG_LIMITS)
@@ -39,7 +39,7 @@ fn stuck(outcome: JobOutcome) -> String {
 
 fn lives(stage: &ScriptedAgents, file: &str) -> bool {
     let pid = std::fs::read_to_string(stage.path(file)).unwrap();
-    crate::machine::family::ProcessStat::of(pid.trim().parse().unwrap()).is_some()
+    crate::machine::processes::ProcessStat::of(pid.trim().parse().unwrap()).is_some()
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Drives an agent from fence-agents, which reads `name=value` lines on standard input and responds with its exit code.
 
 use super::FenceError;
+use super::driver::{ON_AGAIN, PowerState};
 use super::program::run;
 use super::secrets::Secrets;
-use super::switch::{ON_AGAIN, PowerState};
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use systole_config::fence::{SecretValue, is_secret};

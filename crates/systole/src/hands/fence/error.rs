@@ -1,6 +1,6 @@
 //! The errors of fence devices. No variant contains a secret.
 
-use super::switch::FOREIGN;
+use super::driver::FOREIGN;
 use crate::hands::agent::process::describe_exit;
 use crate::time::{ms, span};
 use std::path::PathBuf;

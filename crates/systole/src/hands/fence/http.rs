@@ -1,8 +1,8 @@
 //! The `http` fence device. One request switches the power and another reads the state. Only the state proves success.
 
 use super::FenceError;
+use super::driver::{ON_AGAIN, PowerState};
 use super::secrets::Secrets;
-use super::switch::{ON_AGAIN, PowerState};
 use crate::hands::curl::{Curl, option};
 use std::time::Duration;
 use systole_config::Webhook;

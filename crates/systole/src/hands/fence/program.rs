@@ -5,7 +5,7 @@ use super::FenceError;
 use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::PATH;
 use crate::hands::agent::trusted;
-use crate::machine::family;
+use crate::machine::processes;
 use rustix::process::{Pid, Signal};
 use std::io;
 use std::path::Path;
@@ -20,7 +20,7 @@ struct ProcessTreeGuard(Child);
 impl Drop for ProcessTreeGuard {
     fn drop(&mut self) {
         if let Some(leader) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            family::signal(leader, Signal::KILL);
+            processes::signal(leader, Signal::KILL);
         }
     }
 }

@@ -2,9 +2,9 @@
 //! `off` and none reports the power state.
 
 use super::FenceError;
+use super::driver::PowerState;
 use super::program::run;
 use super::secrets::{OUTPUT_MAX, Secrets, text_of};
-use super::switch::PowerState;
 use crate::text::clean;
 use std::path::PathBuf;
 use systole_config::fence::SecretValue;

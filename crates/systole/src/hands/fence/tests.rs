@@ -4,7 +4,7 @@
 mod programs;
 mod readiness;
 
-use super::switch::PowerState;
+use super::driver::PowerState;
 use super::*;
 use crate::hands::testing::{LONG, configuration, skip_time, until};
 use crate::protocol::FindingKind;

@@ -94,7 +94,7 @@ async fn a_script_that_hangs_is_killed_with_what_it_started_and_the_next_one_run
     assert_eq!(std::fs::read_to_string(place.dir.path().join("ran")).unwrap(), "active\n");
     let pid = std::fs::read_to_string(place.dir.path().join("pid")).unwrap().trim().parse().unwrap();
     // It is killed by then; its entry goes when it has been reaped.
-    until("its child is gone", || crate::machine::family::ProcessStat::of(pid).is_none()).await;
+    until("its child is gone", || crate::machine::processes::ProcessStat::of(pid).is_none()).await;
 }
 
 #[tokio::test]
@@ -105,7 +105,7 @@ async fn the_end_does_not_wait_for_a_script_and_leaves_none() {
     until("the script runs", || std::fs::read_to_string(&file).is_ok_and(|text| text.ends_with('\n'))).await;
     tokio::time::timeout(LONG, place.hooks.close(Duration::from_millis(50))).await.expect("the end waits");
     let pid = std::fs::read_to_string(&file).unwrap();
-    assert_eq!(crate::machine::family::ProcessStat::of(pid.trim().parse().unwrap()), None);
+    assert_eq!(crate::machine::processes::ProcessStat::of(pid.trim().parse().unwrap()), None);
 }
 
 #[tokio::test]

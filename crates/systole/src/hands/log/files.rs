@@ -1,7 +1,7 @@
 //! Appends to `logfile` and `debugfile` in Heartbeat's format, and reopens them after rotation.
 
 use super::line::LogLine;
-use super::outlet::LogSink;
+use super::queue::LogSink;
 use crate::bridge::LogLevel;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Standard output, for a person (`--log human`), the journal, or a program (`--log json`).
 
 use super::line::{LogLine, severity, word};
-use super::outlet::LogSink;
+use super::queue::LogSink;
 use crate::bridge::LogLevel;
 use crate::time::LocalTimestamp;
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Sends lines to the local syslog in glibc's format, with Heartbeat's tag.
 
 use super::line::{LogLine, severity};
-use super::outlet::LogSink;
+use super::queue::LogSink;
 use crate::bridge::LogLevel;
 use std::io::{self, Write};
 use std::os::unix::net::{UnixDatagram, UnixStream};

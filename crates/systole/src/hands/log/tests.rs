@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::line::{LINE_MAX, LogLine};
-use super::outlet::Warn;
+use super::queue::Warn;
 use super::{DaemonLog, limit, syslog};
 use crate::bridge::LogLevel;
 use crate::hands::testing::{LONG, block_until};
@@ -150,9 +150,9 @@ fn a_rotated_logfile_is_followed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ha-log");
     let mut file = super::files::LogFile::new(&path, LogLevel::Info);
-    super::outlet::LogSink::write(&mut file, &line("old")).unwrap();
+    super::queue::LogSink::write(&mut file, &line("old")).unwrap();
     std::fs::rename(&path, dir.path().join("ha-log.1")).unwrap();
-    super::outlet::LogSink::write(&mut file, &line("new")).unwrap();
+    super::queue::LogSink::write(&mut file, &line("new")).unwrap();
     assert!(std::fs::read_to_string(&path).unwrap().ends_with("info: new\n"));
     assert!(std::fs::read_to_string(dir.path().join("ha-log.1")).unwrap().ends_with("info: old\n"));
 }
@@ -171,7 +171,7 @@ fn syslog_gets_datagrams_and_its_restart_loses_only_what_came_meanwhile() {
     let path = dir.path().join("log");
     let socket = UnixDatagram::bind(&path).unwrap();
     let mut target = syslog::Syslog::new(&path, syslog::facility("local0").unwrap(), false);
-    let mut write = |text: &str| super::outlet::LogSink::write(&mut target, &line(text));
+    let mut write = |text: &str| super::queue::LogSink::write(&mut target, &line(text));
     write("one").unwrap();
     let expected = format!("<134>{} heartbeat: [18]: info: one", line("").stamp());
     assert_eq!(received(&socket), expected);
@@ -193,7 +193,7 @@ fn syslog_may_also_be_a_stream() {
     let path = dir.path().join("log");
     let socket = std::os::unix::net::UnixListener::bind(&path).unwrap();
     let mut target = syslog::Syslog::new(&path, syslog::facility("local0").unwrap(), false);
-    let mut write = |text: &str| super::outlet::LogSink::write(&mut target, &line(text)).unwrap();
+    let mut write = |text: &str| super::queue::LogSink::write(&mut target, &line(text)).unwrap();
     write("one");
     write("two");
     drop(target);

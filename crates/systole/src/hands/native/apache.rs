@@ -8,10 +8,10 @@ mod layout;
 pub use layout::LayoutError;
 
 use crate::hands::agent::process::{ProcessLock, ProgramCall};
-use crate::hands::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, readiness};
+use crate::hands::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, async_fd};
 use crate::hands::task::poll_until;
-use crate::machine::family::ProcessStat;
 use crate::machine::listening;
+use crate::machine::processes::ProcessStat;
 use layout::ApacheLayout;
 use rustix::process::{Pid, PidfdFlags, Resource, Signal};
 use std::io::ErrorKind;
@@ -108,7 +108,7 @@ impl ApacheDriver {
                 };
             };
             known = Some(pid.as_raw_pid());
-            match readiness::register(handle) {
+            match async_fd::register(handle) {
                 // Check again after the exit, because an operator may have restarted Apache.
                 Ok(handle) => drop(handle.readable().await),
                 Err(_) => tokio::time::sleep(UNREADABLE).await,
@@ -242,7 +242,7 @@ fn kill_orphaned_workers(layout: &ApacheLayout) {
 
 /// Waits for a process to exit. Returns false on timeout.
 async fn ended(handle: OwnedFd, within: Duration) -> bool {
-    let Ok(handle) = readiness::register(handle) else { return false };
+    let Ok(handle) = async_fd::register(handle) else { return false };
     tokio::time::timeout(within, handle.readable()).await.is_ok_and(|ready| ready.is_ok())
 }
 

@@ -4,13 +4,13 @@
 use crate::bridge::LogLevel;
 use crate::hands::agent::process::ExitFailure;
 use crate::seldom::SlidingWindow;
-use letter::{MailAddress, MailMessage};
+use message::{MailAddress, MailMessage};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-mod letter;
+mod message;
 mod sendmail;
 mod smtp;
 

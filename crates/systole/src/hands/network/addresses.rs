@@ -7,8 +7,8 @@ mod writer;
 
 use super::drift::DesiredPresence;
 use super::error::NetworkError;
+use super::interference::{Interference, InterferenceCounts};
 use super::kernel;
-use super::ledger::{Interference, InterferenceCounts};
 use super::reporter::NetworkReporter;
 use super::snapshot::NetworkSnapshot;
 use super::wire::announcers::Announcers;

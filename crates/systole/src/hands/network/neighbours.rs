@@ -1,16 +1,16 @@
 //! Schedules probes of other hosts on the heartbeat networks. They show whether a silent peer's host is up, and which
 //! hosts outside the cluster are reachable.
 
-mod acquaintances;
-mod census;
-mod examination;
-mod pulse;
+mod discovery;
+mod host_check;
+mod host_probe;
+mod known_hosts;
 #[cfg(test)]
 mod tests;
 
 use crate::bridge::ToHeart;
 use crate::hands::task::{Locked, Task};
-use census::NeighbourDiscovery;
+use discovery::NeighbourDiscovery;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl NeighbourMonitor {
         let pings_stopped =
             self.host_probes.get(&node).map(|probe| Arc::clone(&probe.pings_stopped)).unwrap_or_default();
         tokio::spawn(async move {
-            let pulse = match examination::examine(&census, &addresses, span).await {
+            let pulse = match host_check::examine(&census, &addresses, span).await {
                 HostCheckResult::Beats if pings_stopped.load(Ordering::Relaxed) => HostCheckResult::ArpOnly,
                 pulse => pulse,
             };
@@ -82,7 +82,7 @@ impl NeighbourMonitor {
         self.host_probes.remove(&node);
         if !links.is_empty() {
             let pings_stopped = Arc::default();
-            let probe = pulse::run(census, node.clone(), links, addresses, Arc::clone(&pings_stopped), to_heart);
+            let probe = host_probe::run(census, node.clone(), links, addresses, Arc::clone(&pings_stopped), to_heart);
             self.host_probes.insert(node, HostProbe { pings_stopped, _task: Task::spawn(probe) });
         }
     }

@@ -1,17 +1,17 @@
 //! The ARP probe before a failover, which checks whether any host still has the group's addresses.
 
-mod questions;
+mod segment;
 pub mod service;
 
-pub use questions::AddressResponder;
+pub use segment::AddressResponder;
 
 use super::error::{AddressProbeError, NetworkError};
 use super::kernel;
-use super::wire::pace::FrameReservation;
+use super::wire::rate_limit::FrameReservation;
 use super::wire::{Mac, format_mac};
 use crate::hands::task::{Locked, Task};
 use crate::hands::tick;
-use questions::{SegmentProbe, TURNS};
+use segment::{SegmentProbe, TURNS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;

@@ -2,8 +2,8 @@
 
 use super::kernel;
 use super::snapshot::{AddressSegment, NetworkSnapshot};
-use super::wire::asker::{ArpSocket, ProbeSent};
-use super::wire::pace::ProbePriority;
+use super::wire::arp_socket::{ArpSocket, ProbeSent};
+use super::wire::rate_limit::ProbePriority;
 use crate::media::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher as _, RandomState};

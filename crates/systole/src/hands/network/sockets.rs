@@ -1,6 +1,6 @@
 //! Async adapters for the sockets of systole-sys: waiting for input, and closing without blocking.
 
-use crate::hands::agent::readiness;
+use crate::hands::agent::async_fd;
 use std::io;
 use std::ops::Deref;
 use std::os::fd::{AsFd, OwnedFd};
@@ -15,7 +15,7 @@ pub struct ReadReadiness(AsyncFd<OwnedFd>);
 impl ReadReadiness {
     /// Registers a duplicate of the socket with the runtime.
     pub fn at(socket: &impl AsFd) -> io::Result<ReadReadiness> {
-        readiness::register(socket.as_fd().try_clone_to_owned()?).map(ReadReadiness)
+        async_fd::register(socket.as_fd().try_clone_to_owned()?).map(ReadReadiness)
     }
 
     /// Polls for new input.

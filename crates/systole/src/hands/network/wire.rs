@@ -1,10 +1,10 @@
 //! Sends and receives ARP, neighbour discovery and ICMP echo frames.
 
 pub mod announcers;
-pub mod asker;
+pub mod arp_socket;
 pub mod decoys;
-pub mod pace;
 pub mod ping;
+pub mod rate_limit;
 
 /// A hardware address.
 pub type Mac = [u8; 6];

@@ -7,7 +7,9 @@ use super::{EventTexts, Importance, TemplateValues};
 use crate::bridge::LogLevel;
 use crate::time::{seconds, span};
 use systole_core::Event::{self, *};
-use systole_core::output::{FenceStep, GroupChange::*, MaintenanceStep::*, ReplicationChange, StandbyStep};
+use systole_core::api::output::GroupChange::*;
+use systole_core::api::output::MaintenanceStep::*;
+use systole_core::api::output::{FenceStep, ReplicationChange, StandbyStep};
 use systole_core::{ArpProbeResult, Assertion, NodeState, QuorumRule, RejectReason};
 
 /// Defines `row`. Each entry has a pattern, extra template values, one or more `log LEVEL "line"`, and at most one

@@ -1,6 +1,6 @@
 //! Composes a notification: title, timeline, current status and troubleshooting links.
 
-use super::gather::{BatchedEvent, EventBatch};
+use super::batch::{BatchedEvent, EventBatch};
 use super::ledger::NotificationDraft;
 use super::title::{contested, title};
 use super::troubleshooting::{self, HelpSection};
@@ -12,7 +12,7 @@ use crate::time::{LocalTimestamp, span};
 use crate::verdict;
 use serde::Serialize;
 use std::fmt::Write as _;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::{ClusterStatus, Event, NodeName};
 
 /// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
@@ -87,7 +87,7 @@ pub fn notice(
     at_ms: u64,
 ) -> Notification {
     let me = &words.me;
-    let mut troubles = status.map(|status| verdict::found::all_problems(status, 0, found)).unwrap_or_default();
+    let mut troubles = status.map(|status| verdict::findings::all_problems(status, 0, found)).unwrap_or_default();
     // Remarks are shown only by `status`.
     troubles.retain(|trouble| trouble.code > 0);
     let exit = status.map(|_| verdict::worst(&troubles));

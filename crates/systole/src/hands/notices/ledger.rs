@@ -1,14 +1,14 @@
 //! Tracks outages and rate-limits notifications, separately for each topic. An outage is reported when it begins, then
 //! hourly, and when it ends.
 
-use super::gather::{BatchedEvent, EventBatch};
-use super::subject::NotifyTopic;
+use super::batch::{BatchedEvent, EventBatch};
+use super::topic::NotifyTopic;
 use crate::hands::news::{Importance, ReportedEvent};
 use crate::timer::FixedTimer;
-use crate::verdict::stands::{GroupAvailability, availability};
+use crate::verdict::availability::{GroupAvailability, availability};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::{ClusterStatus, Event, NodeName, NodeState};
 use tokio::time::Instant;
 

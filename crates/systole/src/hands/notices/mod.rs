@@ -1,20 +1,20 @@
 //! Sends one notification per incident to each `#@ notify` receiver and to the script `rc.d/notice`. Events are queued,
 //! so notifications never delay a failover. The `MailTo` resource is separate.
 
+mod batch;
 mod compose;
+mod deduplicate;
 mod deliver;
 mod error;
-mod gather;
-mod hook;
 mod ledger;
 mod payload;
 mod quorum;
-mod subject;
 #[cfg(test)]
 mod tests;
 mod title;
+mod topic;
 mod troubleshooting;
-mod turn;
+mod webhook;
 
 use super::agent::environment::ScriptEnvironment;
 use super::agent::process::ProcessLock;
@@ -27,9 +27,10 @@ use super::news::{EventFormatter, ReportedEvent};
 use super::work::TaskReport;
 use crate::bridge::LogLevel;
 use crate::protocol::DeliveryReport;
+use batch::{EventBatch, EventBatcher};
 use compose::Notification;
+use deduplicate::PeerDeliveries;
 use deliver::{DeliveryContext, DeliveryTiming, Recipient};
-use gather::{EventBatch, EventBatcher};
 use ledger::{BatchTimes, NotificationDraft, NotificationLedger};
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,6 @@ use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
-use turn::PeerDeliveries;
 
 /// The name of the notification script in `rc.d`.
 pub const SCRIPT: &str = "notice";
@@ -248,7 +248,7 @@ impl NotifyDispatcher {
         let status = status.as_deref();
         let (began, batch) = gathered.unwrap_or_else(|| (Instant::now(), EventBatch::default()));
         if let Some(telling) = self.ledger.evaluate(BatchTimes { at: Instant::now(), began }, batch, status) {
-            let left = status.map(|status| turn::send_delay(&telling, status)).unwrap_or_default();
+            let left = status.map(|status| deduplicate::send_delay(&telling, status)).unwrap_or_default();
             self.left.push((Instant::now() + left, telling));
         }
         let (due, left) = std::mem::take(&mut self.left).into_iter().partition(|(until, _)| *until <= Instant::now());

@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod chats;
+mod delivery;
 mod limits;
 mod recovery;
 mod subjects;
-mod ways;
 
 use super::*;
 use crate::bridge::ToHeart;
@@ -14,7 +14,7 @@ use crate::hands::testing::{address, configuration};
 use crate::protocol::{Finding, FindingKind};
 use crate::samples;
 use std::sync::Mutex;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::{
     ClaimState, Event, Fitness, GroupId, LinkName, NodeName, NodeState, UnknownLocation as Whereabouts,
 };

@@ -1,13 +1,13 @@
 //! Builds the title of a notification, which is all that many people read: the worst problems first, then the groups
 //! that moved.
 
-use super::gather::{BatchedEvent, EventBatch};
+use super::batch::{BatchedEvent, EventBatch};
 use super::ledger::NotificationDraft;
 use crate::hands::news::{EventFormatter, Importance, ReportedEvent};
 use crate::time::span;
-use crate::verdict::stands::{GroupAvailability, availability, runs_beyond_reach, why_down};
+use crate::verdict::availability::{GroupAvailability, availability, runs_beyond_reach, why_down};
 use std::collections::BTreeMap;
-use systole_core::output::GroupChange;
+use systole_core::api::output::GroupChange;
 use systole_core::status::GroupStatus;
 use systole_core::{ClusterStatus, Event, Fitness, NodeName};
 

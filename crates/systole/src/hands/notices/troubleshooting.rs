@@ -1,11 +1,11 @@
 //! Chooses the sections of the troubleshooting page that a notification links to.
 
-use super::gather::EventBatch;
+use super::batch::EventBatch;
 use crate::exit;
 use crate::hands::news::ReportedEvent;
 use crate::protocol::FindingKind;
 use std::path::{Path, PathBuf};
-use systole_core::output::{FenceStep, GroupChange, ReplicationChange};
+use systole_core::api::output::{FenceStep, GroupChange, ReplicationChange};
 use systole_core::readiness::Safeguard;
 use systole_core::status::PartitionStatus;
 use systole_core::{ClusterStatus, Event, QuorumRule};

@@ -2,8 +2,8 @@
 //! listeners such as sshd also answer at a service address, and must be excluded.
 
 use crate::hands::executor::GroupRunner;
-use crate::machine::family::ProcessStat;
 use crate::machine::listening;
+use crate::machine::processes::ProcessStat;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;

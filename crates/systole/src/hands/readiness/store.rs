@@ -4,7 +4,7 @@ use super::address::ServiceAddress;
 use crate::bridge::LogLevel;
 use crate::hands::keeping::StateFileWriter;
 use crate::hands::work::TaskReport;
-use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, rights};
+use crate::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
@@ -43,7 +43,7 @@ impl PortsFile {
         let store = StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands);
         let content = match store.read(FILE) {
             FileContent::Absent => Some(Content::new()),
-            FileContent::Bytes(bytes) => rights::parse(&bytes),
+            FileContent::Bytes(bytes) => grants::parse(&bytes),
             FileContent::Unreadable(_) => None,
         };
         if content.is_none() {
@@ -72,7 +72,7 @@ impl PortsFile {
             self.content.clone_from(&content);
             let lost = "the list of service ports cannot be saved";
             let start = || StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone());
-            self.writer.get_or_insert_with(start).save(move || rights::text(&content));
+            self.writer.get_or_insert_with(start).save(move || grants::text(&content));
         }
     }
 

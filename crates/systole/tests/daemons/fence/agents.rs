@@ -24,7 +24,7 @@ pub fn redfish_board(pair: &TestPair, pi: &TestNode) -> LabProcess {
 }
 
 fn with_the_line_of_the_manual() -> (TestPair, TestNode, LabProcess) {
-    let manual = crate::documents::document("docs/fencing.md");
+    let manual = crate::commands::documents::document("docs/fencing.md");
     let line = manual.lines().find(|line| line.starts_with("#@ fence beta fence_redfish")).unwrap();
     let (pair, pi) = three(PATIENT_TIMES, &line.replace("10.0.0.12", THIRD));
     pair.write("beta.secret", "hunter2\n", 0o600);

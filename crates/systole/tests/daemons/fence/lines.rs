@@ -1,7 +1,7 @@
 //! Fence lines that are accepted but give no protection, and the handling of their secrets.
 
-use crate::http::{MockHttpServer, response};
 use crate::pair::{CLIENT, HARESOURCES, TestPair, pair_with, patient_pair};
+use crate::support::http::{MockHttpServer, response};
 use crate::witness::{says, shows};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

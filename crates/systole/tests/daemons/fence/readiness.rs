@@ -40,7 +40,8 @@ fn the_test_of_a_second_device_waits_until_the_node_is_back() {
     let (code, said) = rack.systole("fence test beta --yes");
     assert!(code == Some(0) && said.matches("its heartbeats have stopped").count() == 2, "{said}");
     let switched = |rack: &Rack| {
-        crate::asked::response(&rack.pair.alpha.node).unwrap_or_default()["fences"][1]["switched"] == true
+        crate::support::control_socket::response(&rack.pair.alpha.node).unwrap_or_default()["fences"][1]["switched"]
+            == true
     };
     rack.wait("the result of the second device", switched);
 }

@@ -1,10 +1,10 @@
 //! Forged frames with a valid signature: F6, F7, F8, F9, F10, F21.
 
-use super::calm::QuietPeriod;
 use super::frames::{beat_of, beats_since, crc, next, sha1, signed};
 use super::malformed::{open_pair, open_pair_over};
+use super::quiet_period::QuietPeriod;
+use crate::commands::terminal::says;
 use crate::pair::{HARESOURCES, MEDIA, TestPair, pair, write};
-use crate::terminal::says;
 use std::time::Instant;
 use systole_core::message::LegacyGroupSet;
 use systole_core::{Generation, Message, MessageBody};

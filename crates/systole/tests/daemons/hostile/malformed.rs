@@ -1,7 +1,7 @@
 //! Malformed frames, invalid node names and floods: F1, F2, F5, F14, F15.
 
-use super::calm::QuietPeriod;
 use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, next, signed};
+use super::quiet_period::QuietPeriod;
 use crate::pair::{HARESOURCES, MEDIA, TestPair, pair_over};
 use std::time::{Duration, Instant};
 use systole_core::{Generation, Message, MessageBody, NodeName, Sequence};

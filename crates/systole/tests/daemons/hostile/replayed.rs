@@ -1,7 +1,7 @@
 //! Replays of recorded frames with valid sha1 signatures: F11, F12, F13.
 
-use super::calm::QuietPeriod;
 use super::frames::{beats_since, read, sha1};
+use super::quiet_period::QuietPeriod;
 use crate::pair::{HARESOURCES, TestPair, pair};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

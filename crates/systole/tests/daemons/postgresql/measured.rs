@@ -3,7 +3,7 @@
 //! `make chaos-data` runs it. Only Systole also gets the administrators' actions, and `CHAOS_PATRONI=0` runs it alone.
 //! With `CHAOS_ASYNC=1` clients commit asynchronously, and the test must fail.
 
-use super::misfortune::{DatabaseFault, DatabaseFaultKind, FaultTarget};
+use super::fault::{DatabaseFault, DatabaseFaultKind, FaultTarget};
 use super::patroni::Patroni;
 use super::site::{ALPHA, BETA, DatabaseSite, THIRD, node_address};
 use super::systole::Systole;
@@ -96,7 +96,7 @@ impl Contender {
         let machine = one.machine(&self.site);
         if self.name == SYSTOLE && one == DatabaseFault(DatabaseFaultKind::PowerCut, FaultTarget::Writer) {
             // Short outages that the peer has survived raise this timeout, up to deadtime.
-            let status = crate::asked::status(&self.site.at(1 - machine).node);
+            let status = crate::support::control_socket::status(&self.site.at(1 - machine).node);
             println!("         fast failure detection: {}", status["nodes"][machine]["silence"]["pulse"]);
         }
         let from = Instant::now();

@@ -3,8 +3,8 @@
 use super::disk::LoopDisk;
 use super::rows::{ClientTarget, TABLE};
 use super::site::{ALPHA, BETA, ClusterManager, DatabaseSite, THIRD, node_address, version};
-use crate::asked;
 use crate::pair::{ADDRESS, write};
+use crate::support::control_socket;
 use serde_json::Value;
 
 const SCRIPT: &str = include_str!("../../../../../packaging/resource.d/postgresql-replica");
@@ -23,7 +23,7 @@ pub enum Systole {
 
 /// Returns the node's replica status, or null if its daemon does not respond.
 pub fn copy(site: &DatabaseSite, machine: usize) -> Value {
-    asked::status(&site.at(machine).node)["groups"][0]["copy"].clone()
+    control_socket::status(&site.at(machine).node)["groups"][0]["copy"].clone()
 }
 
 /// Runs as the user postgres on that machine.
@@ -110,7 +110,7 @@ impl ClusterManager for Systole {
     }
 
     fn is_whole(&self, site: &DatabaseSite) -> bool {
-        site.pair.both().into_iter().map(|member| asked::status(&member.node)).all(|status| {
+        site.pair.both().into_iter().map(|member| control_socket::status(&member.node)).all(|status| {
             let copy = &status["groups"][0]["copy"];
             // Without a witness, the primary keeps the write grant.
             let shared = status["voices"]["rule"] == "majority" && copy["right"].is_null();

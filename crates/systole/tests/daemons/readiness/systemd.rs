@@ -1,7 +1,7 @@
 //! A failed start under a real systemd and journald, with Debian's Apache unit.
 
-use crate::unit::throwaway::soon;
-use crate::unit::{HA_CF, boot_beside, good, run, said};
+use crate::lifecycle::unit::throwaway::soon;
+use crate::lifecycle::unit::{HA_CF, boot_beside, good, run, said};
 
 const JOURNALD: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nStandardOutput=null\n\
                         ExecStart=/lib/systemd/systemd-journald\n";

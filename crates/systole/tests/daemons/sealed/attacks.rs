@@ -1,8 +1,8 @@
 //! Verifies the table in docs/security.md on a pair with encrypted heartbeats.
 
 use super::{SECRET, SHORT, frames, sealed, steady};
-use crate::hostile::calm::QuietPeriod;
 use crate::hostile::frames::{crc, next, read, sha1, signed};
+use crate::hostile::quiet_period::QuietPeriod;
 use crate::hostile::replayed::{cut_and_forget, while_replaying};
 use crate::pair::{HARESOURCES, pair, write};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! `systole keygen` and `systole keys rotate` on a serving pair.
 
-use crate::hostile::calm::QuietPeriod;
+use crate::hostile::quiet_period::QuietPeriod;
 use crate::pair::{HARESOURCES, TestNode, TestPair, pair, pair_with};
 use std::time::{Duration, Instant};
 use systole_lab::TestPermit;

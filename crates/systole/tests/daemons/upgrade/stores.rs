@@ -2,7 +2,7 @@
 
 use super::{TODAY, WITHOUT_WITNESS, install, released, upgrade};
 use crate::pair::TestPair;
-use crate::witness::folders::nas;
+use crate::witness::directories::nas;
 use crate::witness::readiness::wait_until_verified;
 use crate::witness::{STORE_TIMES, THIRD, assert_no_split_brain, says, shows, three};
 use systole_lab::PairSide;

@@ -1,9 +1,9 @@
 //! The alarms "down", "cannot see" and "split brain" in `status` and in notifications.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, folders, output, quorum_status, says, shows, split, three};
+use super::{STORE_TIMES, THIRD, TIMES, directories, output, quorum_status, says, shows, split, three};
+use crate::monitoring::notifications::{collect_notifications, notifications};
 use crate::pair::{HARESOURCES, TestNode, TestPair};
-use crate::told::{collect_notifications, notifications};
 
 /// A pair with these lines in ha.cf that collects its notifications. Its group is called shop, and alpha serves it.
 fn shop(lines: &str) -> (TestPair, TestNode) {
@@ -93,7 +93,7 @@ fn a_standby_without_power_stays_dead_although_no_vote_against_it_is_needed() {
 #[test]
 fn an_emptied_store_is_no_sign_that_a_dead_node_serves() {
     let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
-    let _sshd = folders::nas(&pair, &pi);
+    let _sshd = directories::nas(&pair, &pi);
     pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);

@@ -1,7 +1,7 @@
 //! After random partial faults, a pair whose `status` is fine must survive the loss of a node.
 
 use super::progress::{fill_state_directory, firewall, remove_firewall};
-use super::{THIRD, folders, says, split, three};
+use super::{THIRD, directories, says, split, three};
 use crate::pair::{TestNode, TestPair};
 use crate::stalls::{Dice, number};
 use std::time::{Duration, Instant};
@@ -89,7 +89,7 @@ fn becomes_fine(pair: &TestPair) -> bool {
 /// Plays faults on a new pair. True if it was fine afterwards, and so had to survive the loss of a node.
 fn trial(dice: &mut Dice) -> bool {
     let (mut pair, witness) = three(TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
-    let _sshd = folders::nas(&pair, &witness);
+    let _sshd = directories::nas(&pair, &witness);
     pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
     pair.up();
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));

@@ -1,8 +1,8 @@
 //! How soon a broken witness or fence shows in `status`. The figures are printed, and none is asserted.
 
-use super::{THIRD, etcd, folders, mounts, s3, three};
-use crate::http::{MockHttpServer, response};
+use super::{THIRD, directories, etcd, mounts, s3, three};
 use crate::pair::{TestNode, TestPair};
+use crate::support::http::{MockHttpServer, response};
 use std::time::{Duration, Instant};
 use systole_lab::TestPermit;
 
@@ -36,7 +36,7 @@ fn measure<T>(kind: &str, set_up: impl Fn(&str) -> (TestPair, TestNode, T)) {
             pair.wait_until_healthy(&pair.beta);
             let mut before = None;
             pair.wait("a good check", |pair| {
-                let age = crate::asked::status(&pair.beta.node)["safeguards"][0]["age_ms"].as_u64();
+                let age = crate::support::control_socket::status(&pair.beta.node)["safeguards"][0]["age_ms"].as_u64();
                 Ok(age < std::mem::replace(&mut before, age))
             });
             // Longer than the gaps between a check and its challenges.
@@ -73,7 +73,7 @@ fn witness_machine() {
 fn ssh_directory() {
     measure("ssh", |times| {
         let (pair, pi) = three(times, &format!("#@ witness ssh:ha@{THIRD}/shop"));
-        let sshd = folders::nas(&pair, &pi);
+        let sshd = directories::nas(&pair, &pi);
         for member in pair.both() {
             member.sh("systole witness setup");
         }

@@ -1,6 +1,6 @@
 //! The figures of docs/witness.md. They are printed, and none is asserted.
 
-use super::{KEYS, THIRD, folders, reload_periodically, split, three, witnessed};
+use super::{KEYS, THIRD, directories, reload_periodically, split, three, witnessed};
 use crate::pair::TestPair;
 use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
@@ -23,7 +23,7 @@ fn with_each<T: std::fmt::Debug>(what: &str, runs: usize, measure: impl Fn(&mut 
         let (mut pair, _pi) = witnessed(TUTORIAL, &format!("#@ witness pi {THIRD}"));
         all[1].push(measure(&mut pair));
         let (mut pair, pi) = three(TUTORIAL, &format!("#@ witness ssh:ha@{THIRD}/shop"));
-        let _sshd = folders::nas(&pair, &pi);
+        let _sshd = directories::nas(&pair, &pi);
         pair.both().into_iter().for_each(|member| drop(member.sh("systole witness setup")));
         pair.up();
         reload_periodically(&pair, "majority");

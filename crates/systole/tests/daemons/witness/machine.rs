@@ -1,6 +1,6 @@
 //! The machine of a witness: it must be a third one, needs each new key, and forgets its state when the package is purged.
 
-use super::folders::nas;
+use super::directories::nas;
 use super::readiness::wait_until_verified;
 use super::{PATIENT_TIMES, THIRD, TIMES, output, says, shows, three, witnessed};
 use crate::pair::{TIMEOUT, write};
@@ -70,7 +70,7 @@ fn a_key_rotation_says_that_the_witness_needs_the_new_key() {
 fn a_purge_leaves_no_quorum_rule_and_no_write_grant() {
     let (mut pair, _pi) = witnessed(TIMES, &format!("#@ witness pi {THIRD}"));
     pair.beta.stop();
-    write(&pair.beta.node, "/var/postrm", &crate::documents::document("packaging/hooks/postrm"), 0o755);
+    write(&pair.beta.node, "/var/postrm", &crate::commands::documents::document("packaging/hooks/postrm"), 0o755);
     // The files of a node with replicas and fences, and of their witness.
     pair.beta.sh("cd /var/lib/heartbeat && test -s rule && touch rights fences book.0123abcd");
     // Beside a Heartbeat the state directory is left alone.

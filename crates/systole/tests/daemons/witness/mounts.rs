@@ -1,6 +1,6 @@
 //! A `dir:` witness on real network mounts with their default options.
 
-use super::folders::nas;
+use super::directories::nas;
 use super::readiness::wait_until_verified;
 use super::{STORE_TIMES, THIRD, assert_no_split_brain, reload_periodically, says, shows, three};
 use crate::pair::{TestNode, TestPair};

@@ -1,7 +1,7 @@
 //! A majority makes progress past a full disk and past a node without quorum, and an operator's override is obeyed.
 
 use super::readiness::wait_until_verified;
-use super::{STORE_TIMES, THIRD, TIMES, folders, quorum_status, says, shows, three, witnessed};
+use super::{STORE_TIMES, THIRD, TIMES, directories, quorum_status, says, shows, three, witnessed};
 use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
 use systole_lab::PairSide;
@@ -104,7 +104,7 @@ fn two_of_three_nodes_take_over_from_an_active_node_that_hears_nothing() {
 #[test]
 fn a_witness_that_returns_does_not_stop_a_node_that_was_told_to_take_over() {
     let (mut pair, pi) = three(STORE_TIMES, &format!("#@ witness ssh:ha@{THIRD}/shop"));
-    let _sshd = folders::nas(&pair, &pi);
+    let _sshd = directories::nas(&pair, &pi);
     pair.both().into_iter().for_each(|member| says(member, &["witness", "setup"], 0, ""));
     pair.up();
     wait_until_verified(&pair);

@@ -1,6 +1,6 @@
 //! A quorum that is half broken: either the next failover works, or `status` says beforehand that it will not.
 
-use super::folders::nas;
+use super::directories::nas;
 use super::{THIRD, TIMES, assert_no_split_brain, reload_periodically, says, shows, split, three, witnessed};
 use crate::pair::{TestNode, TestPair};
 use std::time::Instant;
@@ -26,7 +26,7 @@ fn with_directory() -> (TestPair, TestNode, LabProcess) {
 pub fn wait_until_verified(pair: &TestPair) {
     reload_periodically(pair, "majority");
     let is_healthy = |member: &TestNode| {
-        let status = crate::asked::status(&member.node);
+        let status = crate::support::control_socket::status(&member.node);
         status["voices"]["rule"] == "majority"
             && status.get("safeguards").is_none_or(|all| all[0]["result"] == "healthy")
     };

@@ -2,8 +2,8 @@
 
 use super::readiness::wait_until_verified;
 use super::{PATIENT_TIMES, STORE_TIMES, THIRD, assert_no_split_brain, says, shows, split, three};
-use crate::http::{MockHttpRequest, MockHttpServer, response};
 use crate::pair::{TestNode, TestPair};
+use crate::support::http::{MockHttpRequest, MockHttpServer, response};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::Duration;

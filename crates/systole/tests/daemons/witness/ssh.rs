@@ -1,6 +1,6 @@
 //! `systole witness setup` against real SSH servers, and what it says when it cannot work.
 
-use super::folders::{account, nas, sshd};
+use super::directories::{account, nas, sshd};
 use super::{PATIENT_TIMES, THIRD, says, three};
 use crate::pair::{TestNode, TestPair};
 use crate::postgresql::disk::LoopDisk;

@@ -1,6 +1,6 @@
 //! Tests of replay protection: messages from an earlier incarnation of either node prove nothing.
 
-use super::beside::{LegacyFixture, OURS, status};
+use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
 use crate::node::NodeIdentity;
 use crate::node::before_first;

@@ -4,7 +4,7 @@
 use crate::ctl::{check, compat};
 use crate::files::{LoadOutcome, LoadedConfig, load};
 use crate::machine::manager::ServiceManager;
-use crate::machine::{running, surroundings};
+use crate::machine::{host_facts, running};
 use crate::paths::Paths;
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -57,7 +57,7 @@ pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
 /// # Errors
 /// Returns the exit status, after printing `then`, if the configuration is invalid.
 pub fn check_configuration(paths: &Paths, then: &str) -> Result<(), ExitCode> {
-    let (sources, around) = surroundings::gather(paths);
+    let (sources, around) = host_facts::gather(paths);
     let reading = systole_config::read(&sources, &around);
     if reading.configuration.is_some() { Ok(()) } else { Err(report_invalid_configuration(&reading.diagnostics, then)) }
 }

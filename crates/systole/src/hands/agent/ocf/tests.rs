@@ -196,7 +196,7 @@ fn degraded_resource_counts_as_running() {
         fresh("/run");
         let mut ill = with_functions("Ill", "[ -e /run/Ill ] && { echo one disk of two; exit 190; }");
         let every = Duration::from_millis(20);
-        ill.watching.monitor = Some(systole_config::watching::MonitorInterval::Every(every));
+        ill.watching.monitor = Some(systole_config::service_options::MonitorInterval::Every(every));
         let mut bench = ExecutorFixture::new(vec![vec![ill]], &ExecutorOptions::default());
         assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         assert_eq!(bench.work(0, JobKind::Inspect).await, JobOutcome::Found(GroupCondition::Running));

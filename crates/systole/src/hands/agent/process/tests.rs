@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use super::*;
 use crate::hands::testing::{LONG, UNTIL_TIMEOUT_IS_ARMED, hanging_disk, in_private_network, skip_time, until};
-use crate::machine::family::ProcessStat;
+use crate::machine::processes::ProcessStat;
 use rustix::mount::UnmountFlags;
 
 fn shell(script: &str, deadline: Duration) -> ProgramCall {

@@ -7,7 +7,7 @@ use crate::hands::testing::{
 };
 use crate::hands::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
-use systole_config::watching::MonitorInterval;
+use systole_config::service_options::MonitorInterval;
 use systole_config::{Resource, ResourceKind};
 use systole_core::{GroupCondition, JobKind, JobOutcome};
 

@@ -1,6 +1,6 @@
 //! Detects whether a control group, including its descendants, has processes.
 
-use crate::hands::agent::readiness;
+use crate::hands::agent::async_fd;
 use rustix::fs::inotify;
 use std::path::{Path, PathBuf};
 
@@ -31,7 +31,7 @@ pub async fn wait_until_empty(root: &Path, groups: &[&str]) {
         for file in &files {
             inotify::add_watch(&watch, file, inotify::WatchFlags::MODIFY | inotify::WatchFlags::DELETE_SELF)?;
         }
-        readiness::register(watch)
+        async_fd::register(watch)
     };
     let watch = watch();
     // A group may have emptied before the watch was added.

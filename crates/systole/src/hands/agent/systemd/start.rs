@@ -2,8 +2,8 @@
 
 use super::bus::{SystemdBus, UNIT, proxy};
 use super::job;
-use super::seen::{UnitActivity, UnitSnapshot};
-use super::whole::UnitTree;
+use super::snapshot::{UnitActivity, UnitSnapshot};
+use super::tree::UnitTree;
 use crate::hands::agent::{ActionFailure, AgentStatus};
 use zbus::Proxy;
 

@@ -6,8 +6,8 @@
 
 use super::bus::{SystemdBus, UNIT, proxy};
 use super::job;
-use super::seen::{UnitActivity, UnitSnapshot};
-use super::whole::UnitTree;
+use super::snapshot::{UnitActivity, UnitSnapshot};
+use super::tree::UnitTree;
 use rustix::process::Signal;
 use std::collections::{BTreeSet, VecDeque};
 use zbus::{OwnedObjectPath, Proxy};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use throwaway::Throwaway;
 
 mod parts;
-mod startable;
+mod preflight;
 #[allow(dead_code, reason = "what the test of the whole program needs")]
 mod throwaway;
 

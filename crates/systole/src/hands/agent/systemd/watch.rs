@@ -1,10 +1,10 @@
-//! Monitors a running unit through D-Bus signals and cgroup events. See course.rs for what counts as a failure.
+//! Monitors a running unit through D-Bus signals and cgroup events. See history.rs for what counts as a failure.
 
 use super::SystemdUnit;
 use super::bus::{PROPERTIES, next, proxy, while_draining};
-use super::course::UnitHistory;
+use super::history::UnitHistory;
 use super::processes;
-use super::whole::UnitTree;
+use super::tree::UnitTree;
 use crate::hands::services::ServiceActivity;
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -8,7 +8,7 @@ fn group(stage: &ScriptedAgents) -> Vec<Resource> {
     let asked = format!("[ $action = status ] && echo x >> {}", stage.path("asked").display());
     let mut web = stage.agent("web", &asked);
     web.watching.warm = Some(true);
-    web.watching.monitor = Some(systole_config::watching::MonitorInterval::Every(Duration::from_millis(50)));
+    web.watching.monitor = Some(systole_config::service_options::MonitorInterval::Every(Duration::from_millis(50)));
     vec![stage.agent("moves", ""), web]
 }
 

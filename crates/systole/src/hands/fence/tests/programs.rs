@@ -20,7 +20,7 @@ async fn fence_dummy_is_asked_and_switched_and_does_not_give_a_misspelt_password
     let device = switch(&format!("#@ fence beta fence_dummy status_file=\"{}\" pasword=hunter2", file.display()));
     assert_eq!(device.power_state().await, Ok(PowerState::On));
     assert_eq!((device.off().await, fs::read_to_string(&file).unwrap()), (Ok(()), "off".into()));
-    assert_eq!((device.on().await, fs::read_to_string(&file).unwrap()), (Ok(switch::ON_AGAIN), "on".into()));
+    assert_eq!((device.on().await, fs::read_to_string(&file).unwrap()), (Ok(driver::ON_AGAIN), "on".into()));
     fs::write(&file, "neither").unwrap();
     let why = device.off().await.unwrap_err().to_string();
     assert!(why.contains("pasword=***") && !why.contains("hunter2"), "{why}");
@@ -88,7 +88,7 @@ async fn stonith_resets_only_a_node_that_its_plugin_lists() {
     until("the first test", || node.fences.tested().statuses().len() == 1).await;
     assert_eq!(node.ask(true).await, Ok(()));
     assert!(node.ask(false).await.unwrap_err().contains("cannot report the power state"));
-    assert!(FenceFixture::new("stonith_host * null alpha", LONG).found().await.contains(switch::FOREIGN));
+    assert!(FenceFixture::new("stonith_host * null alpha", LONG).found().await.contains(driver::FOREIGN));
 }
 
 /// Starts a simulated BMC on loopback that logs its power actions.
@@ -126,7 +126,7 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
         let line = "#@ fence beta fence_ipmilan ip=127.0.0.1 username=ha auth=md5 method=cycle power_wait=0";
         let device = switch(&format!("{line} password=@{}/password", room.path().display()));
         assert_eq!(device.power_state().await, Ok(PowerState::On));
-        assert_eq!((device.off().await, device.on().await), (Ok(()), Ok(switch::ON_AGAIN)));
+        assert_eq!((device.off().await, device.on().await), (Ok(()), Ok(driver::ON_AGAIN)));
         assert_eq!(done(), "power 0\npower 1\n");
 
         let old = |host| switch(&format!("stonith_host * external/ipmi {host} 127.0.0.1 ha hunter2 lan"));

@@ -1,7 +1,7 @@
 //! Submits a mail through the local `sendmail` program.
 
 use super::MailError;
-use super::letter::MailMessage;
+use super::message::MailMessage;
 use crate::hands::agent::capture::OutputCapture;
 use crate::hands::agent::environment::PATH;
 use crate::hands::agent::process::FinishedProcess;

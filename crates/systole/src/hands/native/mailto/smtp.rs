@@ -1,6 +1,6 @@
 //! A minimal SMTP client for a local relay, without encryption or authentication.
 
-use super::letter::MailMessage;
+use super::message::MailMessage;
 use std::io::{Error, ErrorKind, Result};
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Take};

@@ -126,7 +126,10 @@ fn a_hanging_mailer_delays_nothing() {
         until("it hangs", || std::fs::read_to_string(&pid).is_ok_and(|text| !text.is_empty())).await;
         let mailer = std::fs::read_to_string(&pid).unwrap().trim().parse().unwrap();
         assert_eq!(bench.work(0, JobKind::Stop).await, JobOutcome::Done);
-        assert!(crate::machine::family::ProcessStat::of(mailer).is_some(), "a job waited until the mailer was killed");
+        assert!(
+            crate::machine::processes::ProcessStat::of(mailer).is_some(),
+            "a job waited until the mailer was killed"
+        );
     });
 }
 

@@ -1,4 +1,4 @@
-//! Single-node tests of connection draining. See tests/daemons/moves.rs for a pair.
+//! Single-node tests of connection draining. See systole/tests/daemons/network/draining.rs for a pair.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 use crate::hands::testing::{ExecutorFixture, ScriptedAgents, address, in_private_network, ip, veth_pair};
 use crate::hands::work::GroupExecutor;

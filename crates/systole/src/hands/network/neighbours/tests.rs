@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::hands::network::testing::FarHost;
-use crate::hands::network::wire::pace::{ARP_LIMITER, ProbePriority};
+use crate::hands::network::wire::rate_limit::{ARP_LIMITER, ProbePriority};
 use crate::hands::testing::{VirtualTime, configuration, in_private_network, ip, until, veth_pair};
 use systole_config::LinkConfig;
 use systole_core::{ExternalHost, HostCheckResult, HostProbeChange, HostProbeProtocol, Input, NetworkResponse};

@@ -1,10 +1,10 @@
 //! Tests of the ARP probe over veth pairs. Virtual time keeps probes, mocks and the rate limit in step.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-mod vigil;
+mod race;
 
 use super::*;
 use crate::hands::network::testing::{FarHost, node, spec};
-use crate::hands::network::wire::pace::{ARP_LIMITER, ProbePriority};
+use crate::hands::network::wire::rate_limit::{ARP_LIMITER, ProbePriority};
 use crate::hands::testing::{VirtualTime, in_private_network, ip, veth_pair};
 use systole_sys::netlink::Interface;
 use systole_sys::probe::NeighbourSocket;

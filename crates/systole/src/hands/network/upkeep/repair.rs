@@ -1,12 +1,12 @@
-//! Repairs held addresses as soon as the kernel reports that another program changed them. See ledger.rs for the
+//! Repairs held addresses as soon as the kernel reports that another program changed them. See interference.rs for the
 //! limits.
 
 use crate::bridge::LogLevel;
 use crate::hands::network::addresses::HeldAddresses;
 use crate::hands::network::drift::AddressDrift;
 use crate::hands::network::error::NetworkError;
+use crate::hands::network::interference::Interference;
 use crate::hands::network::kernel;
-use crate::hands::network::ledger::Interference;
 use crate::hands::network::snapshot::NetworkSnapshot;
 use crate::hands::task::Locked;
 use crate::hands::tick;

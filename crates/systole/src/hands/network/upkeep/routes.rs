@@ -4,8 +4,8 @@
 use crate::bridge::LogLevel;
 use crate::hands::network::addresses::HeldAddresses;
 use crate::hands::network::error::NetworkError;
+use crate::hands::network::interference::Interference;
 use crate::hands::network::kernel::{self, format_route, netlink};
-use crate::hands::network::ledger::Interference;
 use crate::hands::network::reporter::NetworkReporter;
 use crate::hands::network::snapshot::{Subnet, v4};
 use crate::hands::network::sockets::ReadReadiness;

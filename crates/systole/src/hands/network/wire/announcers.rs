@@ -1,6 +1,6 @@
 //! Announces service addresses by gratuitous ARP and unsolicited neighbour advertisements.
 
-use super::pace::ARP_LIMITER;
+use super::rate_limit::ARP_LIMITER;
 use crate::hands::network::error::NetworkError;
 use crate::hands::network::snapshot::NetworkSnapshot;
 use crate::hands::tick;

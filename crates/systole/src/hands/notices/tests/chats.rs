@@ -1,6 +1,6 @@
 //! Tests the payloads against loopback mocks that follow each chat service's documentation.
 
-use super::ways::{WebhookCall, server};
+use super::delivery::{WebhookCall, server};
 use super::*;
 use serde_json::Value;
 use systole_config::{Webhook, WebhookFormat};

@@ -177,7 +177,8 @@ fn an_etcd_with_a_member_on_each_node_needs_its_third_member() {
 fn a_member_that_was_reinstalled_as_a_cluster_of_its_own_is_skipped() {
     let (mut pair, pi, _etcd) = with_etcd(STORE_TIMES, "");
     pair.edit(|text| text.replace(THIRD, &format!("{THIRD}:1000,{THIRD}:2000,{THIRD}")));
-    let first = crate::http::MockHttpServer::start(pi.node.pid().unwrap(), 1000, |request| request.forward(2379));
+    let first =
+        crate::support::http::MockHttpServer::start(pi.node.pid().unwrap(), 1000, |request| request.forward(2379));
     pair.up();
     wait_until_verified(&pair);
     let line = format!(

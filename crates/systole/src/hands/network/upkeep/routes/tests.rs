@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use crate::hands::network::ledger::InterferenceCounts;
+use crate::hands::network::interference::InterferenceCounts;
 use crate::hands::network::testing::{logged, node, spec};
 use crate::hands::testing::{found, in_private_network, ip, veth_pair};
 use tokio::sync::mpsc::UnboundedReceiver;

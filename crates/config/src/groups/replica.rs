@@ -1,0 +1,124 @@
+//! Identifies replica resources and validates the groups that contain them.
+
+use super::{GroupBuilder, exclusive};
+use crate::configuration::{Resource, ResourceKind};
+use crate::diagnostic::{Diagnostic, Severity};
+use crate::haresources::GroupEntry;
+use crate::syntax::words::Spanned;
+use std::ops::Range;
+use systole_core::GroupId;
+use systole_core::replica::grant::ReplicaSettings;
+
+/// Heartbeat's name for a DRBD resource.
+const DRBDDISK: &str = "drbddisk";
+
+/// The ha.cf settings that affect replicas.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ReplicaGuards {
+    /// A witness or fence device can authorise a failover from an unreachable node.
+    pub arbiter: bool,
+    /// ha.cf has a witness line.
+    pub witness: bool,
+    /// ha.cf has a fence line.
+    pub fence: bool,
+    /// A `respawn` line starts `dopd`, which marks the peer's `drbddisk` data as outdated.
+    pub dopd: bool,
+}
+
+impl GroupBuilder<'_> {
+    /// Sets the replica script if the resource is a replica.
+    pub(super) fn find_replica_script(&mut self, resource: &mut Resource, word: &Spanned<String>) {
+        let (ResourceKind::ResourceD { path }, catalogue) = (&resource.kind, &self.around.catalogue) else { return };
+        resource.replica_script = catalogue.replica_scripts.get(path).cloned();
+        if !is_drbddisk(resource) || resource.replica_script.is_some() {
+            return;
+        }
+        let drbd = catalogue.resource_d.get("drbd").into_iter().chain(catalogue.shipped.get("drbd"));
+        let drbd = drbd.into_iter().find(|path| catalogue.replica_scripts.contains(*path));
+        resource.replica_script = drbd.filter(|_| self.guards.dopd && self.is_pair).cloned();
+        let message = "with `drbddisk`, both nodes can become primary during a partition, and one node's committed writes \
+             are then lost";
+        let better =
+            format!("to prevent this, use `{}` and configure a witness", word.value.replacen(DRBDDISK, "drbd", 1));
+        self.found.push(self.page.at(Severity::Warning, "goes-on-alone", &word.span, message).label(better));
+    }
+
+    /// Validates a group's replicas, and returns their settings for the core.
+    pub(super) fn replica_settings(&mut self, entry: &GroupEntry, resources: &[Resource]) -> Option<ReplicaSettings> {
+        if let Some(stray) = resources.iter().find(|r| r.watching.alone.is_some() && r.replica_script.is_none()) {
+            let message = format!("`alone=` applies only to replicas, and `{}` is not a replica", stray.word);
+            self.reject_replica(
+                &span_of(entry, stray),
+                message,
+                "replicas are `drbd::NAME`, `postgresql-replica` and custom replica scripts",
+            );
+        }
+        let copies = || resources.iter().filter(|resource| resource.replica_script.is_some());
+        let first = copies().next()?;
+        let (span, name) = (span_of(entry, first), &first.word);
+        let risk = copies().all(|copy| copy.watching.alone.unwrap_or(is_drbddisk(copy)));
+        let elsewhere =
+            |copy: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == copy.word);
+        let id = GroupId::of_key(name);
+        if copies().any(elsewhere) || self.groups.core.iter().any(|g| g.replica.is_some_and(|other| other.id == id)) {
+            self.reject_replica(
+                &span,
+                format!("replica `{name}` is used in two groups"),
+                "put all services that use this replica in one group",
+            );
+        } else if !self.is_pair {
+            self.reject_replica(
+                &span,
+                format!("replica `{name}` requires a cluster of exactly two nodes"),
+                "use the third host as a witness instead",
+            );
+        } else if entry.follow.is_some() || copies().any(|copy| copy.watching.warm == Some(true)) {
+            let message = format!(
+                "replica `{name}` cannot be combined with `warm=` or `follow=`, because Systole chooses its \
+                 primary"
+            );
+            self.reject_replica(&span, message, "remove `warm=` or `follow=`");
+        } else if !risk && !self.guards.arbiter {
+            self.found.push(self.unguarded(&span, name));
+        }
+        Some(ReplicaSettings { id, risk, reports: copies().any(|copy| self.speaks_protocol_2(copy)) })
+    }
+
+    /// Must a failover wait for deadtime? Not where a write grant from a quorum protects all data of the group: an old primary
+    /// that still runs cannot commit. A disk, or a script of protocol 1, may depend on the old primary being gone.
+    pub(super) fn needs_deadtime(&self, resources: &[Resource], copy: Option<ReplicaSettings>) -> bool {
+        let has_quorum = self.guards.witness && copy.is_some_and(|copy| !copy.risk);
+        let is_protected = |resource: &Resource| has_quorum && self.speaks_protocol_2(resource) && !resource.is_disk();
+        resources.iter().any(|resource| {
+            (resource.replica_script.is_some() || exclusive::is_exclusive(resource)) && !is_protected(resource)
+        })
+    }
+
+    fn speaks_protocol_2(&self, resource: &Resource) -> bool {
+        resource.replica_script.as_ref().is_some_and(|path| self.around.catalogue.reporting.contains(path))
+    }
+
+    fn reject_replica(&mut self, span: &Range<usize>, message: String, label: &str) {
+        self.found.push(self.page.at(Severity::Error, "bad-copy", span, message).label(label));
+    }
+
+    fn unguarded(&self, span: &Range<usize>, word: &str) -> Diagnostic {
+        let name = word.split("::").next().unwrap_or_default();
+        let message = format!("`{word}` cannot fail over automatically: nothing can confirm that the primary is down");
+        self.page
+            .at(Severity::Warning, "no-arbiter", span, message)
+            .label("ha.cf has neither a witness nor a fence device")
+            .note("add a witness to ha.cf, for example: #@ witness ssh:ha@nas:/srv/witness")
+            .note(format!(
+                "or accept the risk of losing committed writes, and add below this line: #@ {name}: alone=yes"
+            ))
+    }
+}
+
+fn is_drbddisk(resource: &Resource) -> bool {
+    resource.word.split("::").next() == Some(DRBDDISK)
+}
+
+pub(super) fn span_of(entry: &GroupEntry, resource: &Resource) -> Range<usize> {
+    entry.words.iter().find(|word| word.value == resource.word).map_or(&entry.home_span, |word| &word.span).clone()
+}

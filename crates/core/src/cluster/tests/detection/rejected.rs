@@ -1,0 +1,73 @@
+//! Tests of a peer whose frames are rejected, or that does not receive ours. It is reported, and presumed to be alive.
+
+use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
+use crate::status::{NodeStatus, PeerProblem};
+use crate::{ArpProbeMode, Event, Input, LinkName, RejectReason};
+
+fn world(probe: ArpProbeMode) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    world.probe = probe;
+    world
+}
+
+fn refused(world: &TestCluster, text: &str) -> usize {
+    world.count_events(text, |e| matches!(e, Event::PeerRefused { why: RejectReason::Key, .. }))
+}
+
+fn node(world: &mut TestCluster, of: &str, peer: &str) -> NodeStatus {
+    let status = world.status(of);
+    status.nodes.iter().find(|n| n.name == name(peer)).unwrap().clone()
+}
+
+fn named(world: &mut TestCluster, of: &str, peer: &str) -> Vec<PeerProblem> {
+    node(world, of, peer).problems
+}
+
+#[test]
+fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
+    let mut world = TestCluster::settled(&["a", "b"]);
+    for _ in 0..30 {
+        let (link, node) = (LinkName(LINKS[0].into()), name("b"));
+        world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: true });
+        world.run(millis(2900));
+    }
+    assert_eq!(refused(&world, "a"), 0);
+    assert!(named(&mut world, "a", "b").is_empty());
+    world.power_cut("b");
+    world.run(secs(60));
+    assert!(world.serves("a"));
+}
+
+#[test]
+fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
+    let mut world = world(ArpProbeMode::Off);
+    world.placed = false;
+    world.wrong_key.insert(name("b"));
+    world.boot("b");
+    world.boot("a");
+    world.run(secs(590));
+    assert!(world.active_nodes().is_empty());
+    world.power_cut("b");
+    // Another host keeps sending frames in the name of b.
+    for _ in 0..60 {
+        let (link, node) = (LinkName(LINKS[0].into()), name("b"));
+        world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: false });
+        world.run(secs(1));
+    }
+    assert!(world.serves("a"));
+}
+
+/// Right after a start, the peer has had no time to acknowledge our first heartbeat.
+#[test]
+fn a_node_that_has_just_begun_calls_nobody_deaf() {
+    let mut world = TestCluster::settled(&["a", "b"]);
+    world.power_cut("b");
+    world.run(secs(1));
+    world.boot("b");
+    let mut heard = Vec::new();
+    for _ in 0..200 {
+        world.run(millis(50));
+        heard.push(node(&mut world, "b", "a").hears_us);
+    }
+    assert!(heard.contains(&None) && heard.ends_with(&[Some(true)]) && !heard.contains(&Some(false)), "{heard:?}");
+}

@@ -1,0 +1,211 @@
+//! Tests of the signs that speed up failure detection: a closed port, a lost carrier and an expired address. None is
+//! enough by itself.
+
+use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
+use crate::status::{NodeStatus, PeerProblem, TimeoutReason};
+use crate::{
+    ArpProbeMode, ArpProbeResult, Event, Failback, FastDead, HostCheckResult, Input, LinkName, ObservedGaps, Timing,
+};
+use std::time::Duration;
+
+/// Returns a pair with the tutorial's timers and no gap statistics, so that only a definite sign can shorten the
+/// timeout.
+fn world() -> TestCluster {
+    with_clients_on("eth0")
+}
+
+/// Returns a pair with its service address on `interface`. Any other interface is a direct cable between the nodes.
+fn with_clients_on(interface: &'static str) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    (world.probe, world.service) = (ArpProbeMode::On, interface);
+    world.settle(secs(120));
+    world
+}
+
+/// Makes the host of a report its heartbeat port as closed, for `span`.
+fn refuse(world: &mut TestCluster, span: Duration) {
+    for _ in 0..span.as_millis() / 20 {
+        world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
+        world.run(millis(20));
+    }
+}
+
+fn seen(world: &mut TestCluster) -> NodeStatus {
+    let status = world.status("b");
+    status.nodes.iter().find(|n| !n.me).unwrap().clone()
+}
+
+fn deaths(world: &TestCluster) -> usize {
+    world.count_events("b", |e| matches!(e, Event::PeerDead { .. }))
+}
+
+#[test]
+fn peer_with_a_closed_port_and_no_address_is_dead_early() {
+    let mut world = world();
+    world.power_cut("a");
+    refuse(&mut world, millis(3500));
+    assert!(world.serves("b"), "deadtime is 10 s");
+    assert!(seen(&mut world).problems.contains(&PeerProblem::NoDaemon));
+    world.run(secs(10));
+    assert!(!seen(&mut world).problems.contains(&PeerProblem::NoDaemon), "nothing refuses any more");
+    assert_eq!(world.both, secs(0));
+}
+
+#[test]
+fn one_refusal_a_second_is_enough_to_be_named_beside_fast_beats() {
+    let timing = Timing::new(millis(200), secs(1), secs(2), secs(4)).unwrap();
+    let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
+    world.boot("a");
+    world.boot("b");
+    world.until(secs(2), "a serves", |w| w.serves("a"));
+    world.power_cut("a");
+    world.until(secs(20), "b serves", |w| w.serves("b"));
+    for _ in 0..3 {
+        world.input("b", Input::Unreachable { link: LinkName("eth0".into()) });
+        world.run(millis(990));
+        assert!(seen(&mut world).problems.contains(&PeerProblem::NoDaemon));
+    }
+}
+
+#[test]
+fn a_closed_port_alone_decides_nothing() {
+    let mut world = world();
+    refuse(&mut world, secs(20));
+    assert_eq!(deaths(&world), 0, "it is heard");
+    world.arp_result = Some(ArpProbeResult::Answered {
+        address: "192.0.2.36".into(),
+        by: "02:00:00:00:00:0a".into(),
+        serves: Some(true),
+    });
+    world.kill("a", None);
+    refuse(&mut world, secs(7));
+    assert_eq!(deaths(&world), 0, "its daemon is gone, its address is not");
+    refuse(&mut world, secs(4));
+    assert_eq!(deaths(&world), 1, "but it never takes longer than deadtime");
+    assert!(!world.serves("b"));
+}
+
+#[test]
+fn a_cable_that_goes_dead_with_the_peer_still_counts_as_one_of_two() {
+    let mut world = with_clients_on("eth1");
+    world.input(
+        "b",
+        Input::Gaps { node: name("a"), observed: ObservedGaps { worst_ms: 2050, for_s: 24 * 3600, probe_gap_ms: 0 } },
+    );
+    assert_eq!(seen(&mut world).silence.unwrap().verdict, TimeoutReason::Early);
+    world.power_cut("a");
+    world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
+    assert_eq!(seen(&mut world).silence.unwrap().verdict, TimeoutReason::Early);
+}
+
+#[test]
+fn carrier_loss_on_a_direct_cable_triggers_liveness_requests() {
+    // Carrier loss on the service network causes no requests, because the remaining link must carry the release.
+    for (interface, asks) in [("eth1", true), ("eth0", false)] {
+        let mut world = with_clients_on(interface);
+        world.power_cut("a");
+        let before = world.send_times("b").len();
+        world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
+        world.run(millis(150));
+        // One message is the heartbeat for the carrier change. The rest are liveness requests.
+        let said = world.send_times("b").len() - before;
+        assert_eq!(said > 4, asks, "{interface}: {said}");
+    }
+}
+
+#[test]
+fn a_cable_that_flaps_begins_one_round_of_questions_after_the_other() {
+    let mut world = world();
+    world.power_cut("a");
+    world.run(millis(9500));
+    let before = world.probes;
+    for turn in 0..600 {
+        world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: turn % 2 == 1 });
+        world.run(millis(10));
+    }
+    assert!((1..=11).contains(&(world.probes - before)), "{} rounds in 6 s", world.probes - before);
+    world.until(secs(15), "b serves", |w| w.serves("b"));
+}
+
+#[test]
+fn a_medium_that_fails_and_returns_for_ever_keeps_nobody_from_taking_over() {
+    let mut world = world();
+    world.power_cut("a");
+    let serial = LinkName(LINKS[1].into());
+    for turn in 0..60 {
+        let why = "the line hangs up".into();
+        world.input("b", Input::LinkChanged { link: serial.clone(), open: turn % 2 == 1, why });
+        world.run(millis(500));
+    }
+    assert!(world.serves("b"));
+}
+
+#[test]
+fn a_refusal_from_before_the_last_beat_says_nothing() {
+    let mut world = world();
+    refuse(&mut world, millis(100));
+    world.run(secs(5));
+    world.power_cut("a");
+    world.run(secs(7));
+    assert_eq!(deaths(&world), 0, "deadtime is 10 s");
+}
+
+#[test]
+fn of_two_networks_both_have_to_refuse() {
+    let mut world = TestCluster::new(&["a", "b"]);
+    (world.probe, world.links) = (ArpProbeMode::On, ["eth0", "eth1"]);
+    world.boot("a");
+    world.boot("b");
+    world.run(secs(120));
+    world.power_cut("a");
+    refuse(&mut world, secs(7));
+    assert_eq!(deaths(&world), 0, "the other network says nothing");
+}
+
+#[test]
+fn a_cable_that_flaps_has_a_living_peer_asked_once_a_keepalive() {
+    let mut world = with_clients_on("eth1");
+    let before = world.send_times("b").len();
+    for turn in 0..1000 {
+        world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: turn % 2 == 1 });
+        world.run(millis(10));
+    }
+    // Each of the 1,000 changes causes one heartbeat. The rest are liveness requests.
+    let asked = world.send_times("b").len() - before - 1000;
+    assert!(asked < 40, "{asked} questions in 10 s");
+}
+
+/// Returns how long b takes to declare the hung daemon of a dead. Addresses expire after one second in this test.
+fn hangs(change: impl FnOnce(&mut TestCluster)) -> Duration {
+    let mut world =
+        TestCluster::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);
+    (world.probe, world.host_check) = (ArpProbeMode::On, HostCheckResult::Beats);
+    change(&mut world);
+    world.settle(secs(5));
+    world.stop_process("a", secs(10));
+    world.until(secs(3), "a is dead", |w| deaths(w) == 1)
+}
+
+#[test]
+fn a_daemon_that_hangs_is_replaced_as_soon_as_its_machine_has_no_address_any_more() {
+    let took = hangs(|_| {});
+    assert!(took > secs(1) && took < millis(1300), "{took:?}");
+}
+
+#[test]
+fn a_daemon_that_hangs_has_its_deadtime_where_somebody_may_be_served_or_two_would_destroy_data() {
+    let answered =
+        ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:01".into(), serves: None };
+    type Change = Box<dyn FnOnce(&mut TestCluster)>;
+    let cases: [(&str, Change); 5] = [
+        ("its machine is not there", Box::new(|w| w.host_check = HostCheckResult::None { witnessed: true })),
+        ("nobody can be asked", Box::new(|w| w.host_check = HostCheckResult::Unknown)),
+        ("its address answers", Box::new(|w| w.arp_result = Some(answered))),
+        ("it has a disk", Box::new(|w| w.once = true)),
+        ("the files say so", Box::new(|w| w.timing = w.timing.with_fastdead(FastDead::AtLeast(millis(1750))))),
+    ];
+    for (what, change) in cases {
+        let took = hangs(change);
+        assert!(took > millis(1750), "{what}: {took:?}");
+    }
+}

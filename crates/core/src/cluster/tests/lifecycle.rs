@@ -1,0 +1,7 @@
+//! Tests of starting, restarting and shutting down a daemon.
+
+mod crashes;
+mod leftover;
+mod restart;
+mod shutdown;
+mod startup;

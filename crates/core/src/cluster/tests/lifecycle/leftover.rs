@@ -1,0 +1,91 @@
+//! Tests in which the daemon is killed and restarts before its addresses expire. It keeps the group unless a peer has
+//! taken over.
+
+use crate::api::output::GroupChange;
+use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
+use crate::{ArpProbeMode, ArpProbeResult, Event, GroupCondition, GroupId, Input};
+
+/// Returns a settled pair in which a runs the group.
+fn world(probe: ArpProbeMode) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    world.probe = probe;
+    world.settle(secs(30));
+    world
+}
+
+fn jobs(world: &TestCluster, text: &str) -> (u32, u32) {
+    let node = &world.nodes[&name(text)];
+    (node.starts, node.stops)
+}
+
+fn changes(world: &TestCluster, text: &str, wanted: GroupChange, word: &str) -> usize {
+    world.count_events(
+        text,
+        |e| matches!(e, Event::Group { change, why, .. } if *change == wanted && why.contains(word)),
+    )
+}
+
+#[test]
+fn what_the_peer_has_taken_meanwhile_is_never_kept() {
+    let mut world = world(ArpProbeMode::Off);
+    world.kill("a", Some(9));
+    // The host was frozen together with its clock, so its address has not expired.
+    world.until(secs(12), "b took it", |w| w.nodes[&name("b")].runs);
+    world.run(secs(1));
+    world.boot("a");
+    world.until(secs(4), "only b", |w| w.active_nodes() == ["b"]);
+    assert_eq!(changes(&world, "a", GroupChange::Releasing, "b has taken it over"), 1);
+    assert_eq!(changes(&world, "a", GroupChange::Kept, ""), 0);
+}
+
+#[test]
+fn alone_it_is_kept_where_nobody_answers_for_the_address_and_given_up_where_somebody_does() {
+    let rival =
+        ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0b".into(), serves: Some(true) };
+    for (wire, kept) in
+        [(ArpProbeResult::Silent, 1), (rival, 0), (ArpProbeResult::Useless { why: "all is answered".into() }, 0)]
+    {
+        let mut world = world(ArpProbeMode::On);
+        world.power_cut("b");
+        world.run(secs(60));
+        let before = jobs(&world, "a");
+        world.kill("a", Some(8));
+        world.arp_result = Some(wire.clone());
+        world.run(secs(1));
+        world.boot("a");
+        world.run(secs(20));
+        assert_eq!(changes(&world, "a", GroupChange::Kept, "no heartbeat from b yet"), kept, "{wire:?}");
+        assert_eq!(changes(&world, "a", GroupChange::Releasing, "left over"), 1 - kept, "{wire:?}");
+        assert_eq!(jobs(&world, "a") == before, kept == 1);
+    }
+}
+
+/// An unanswered ARP probe proves nothing until a live peer has had time to send a heartbeat.
+#[test]
+fn adoption_waits_for_a_heartbeat_despite_unanswered_arp_probes() {
+    let mut world = world(ArpProbeMode::On);
+    world.kill("a", Some(9));
+    world.until(secs(12), "b took it", |w| w.nodes[&name("b")].runs);
+    // Boot just after a heartbeat of b, so that its next one arrives after the round of probes.
+    world.run(millis(100));
+    world.boot("a");
+    world.until(secs(6), "only b", |w| w.active_nodes() == ["b"]);
+    assert_eq!(changes(&world, "a", GroupChange::Kept, ""), 0);
+}
+
+#[test]
+fn adopted_group_is_restarted_like_any_other() {
+    // After the adoption, the hands process restarts and finds the group partly running.
+    let mut world = world(ArpProbeMode::On);
+    world.kill("a", Some(8));
+    world.run(secs(1));
+    world.boot("a");
+    world.until(secs(4), "a serves again", |w| w.serves("a"));
+    world.run(secs(20));
+    world.input("a", Input::HandsDown);
+    world.input("a", Input::HandsUp { found: vec![(GroupId::of_key(KEY), GroupCondition::Partial)] });
+    world.run(secs(1));
+    assert!(world.serves("a"));
+    world.run(secs(60));
+    assert_eq!(world.active_nodes(), ["a"]);
+}

@@ -1,0 +1,131 @@
+//! Tests of a planned daemon restart: the peers wait, and take over only if the daemon does not come back in time.
+
+use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
+use crate::{
+    ArpProbeMode, ClusterRequest, ClusterResponse, Event, GroupId, Input, LinkName, Message, MessageBody, RequestId,
+    Sequence,
+};
+use std::sync::Arc;
+
+/// Returns a pair without ARP probes, so that only the restart announcement keeps b from taking over.
+fn world() -> TestCluster {
+    world_with(ArpProbeMode::Off)
+}
+
+fn world_with(probe: ArpProbeMode) -> TestCluster {
+    let mut world = TestCluster::new(&["a", "b"]);
+    world.probe = probe;
+    world.settle(secs(30));
+    world
+}
+
+fn restart(world: &mut TestCluster, within: Option<u64>) -> RequestId {
+    world.ask("a", ClusterRequest::Restart { within_ms: within.map(|s| s * 1000) })
+}
+
+fn has_ended(world: &TestCluster) -> bool {
+    world.nodes[&name("a")].core.is_none()
+}
+
+fn refused(world: &mut TestCluster, id: RequestId, word: &str) {
+    world.run(secs(3));
+    match world.answer("a", id) {
+        Some(ClusterResponse::Refused { why }) => assert!(why.contains(word), "{why}"),
+        other => panic!("not refused: {other:?}"),
+    }
+    assert!(!has_ended(world));
+}
+
+fn restarting(world: &TestCluster, back: bool) -> usize {
+    world.count_events("b", |e| matches!(e, Event::PeerRestarting { within_ms, .. } if within_ms.is_none() == back))
+}
+
+/// Builds a heartbeat of a that announces a restart.
+fn restart_announcement(world: &TestCluster, within_ms: u32, number: u64) -> Message {
+    let core = world.core("a");
+    let mut beat = core.beat();
+    (beat.version, beat.back_within_ms) = (3, Some(within_ms));
+    let body = MessageBody::Status {
+        state: core.incarnation.state,
+        deadtime_ms: None,
+        flow_control: true,
+        beat: Some(Arc::new(beat)),
+    };
+    core.message(None, Some(Sequence(core.newest_beat().0 + number)), body)
+}
+
+fn heard(world: &mut TestCluster, message: Message) {
+    world.input("b", Input::Received { link: LinkName("eth0".into()), message });
+}
+
+#[test]
+fn whatever_is_said_nobody_is_waited_for_longer_than_a_minute() {
+    let mut world = world();
+    let message = restart_announcement(&world, u32::MAX, 1);
+    heard(&mut world, message);
+    assert_eq!(restarting(&world, false), 1);
+    world.power_cut("a");
+    let taken = world.until(secs(61), "b took it", |w| w.nodes[&name("b")].runs);
+    assert!(taken >= secs(59), "{taken:?}");
+}
+
+/// A restart announcement is replayed to a node that has just started.
+#[test]
+fn replayed_restart_announcement_is_ignored() {
+    let mut world = world();
+    let recorded = [1, 2, 3].map(|number| restart_announcement(&world, 60_000, number));
+    world.power_cut("a");
+    world.power_cut("b");
+    world.node("b").peers.clear();
+    world.boot("b");
+    for message in recorded {
+        heard(&mut world, message);
+        world.run(millis(100));
+    }
+    assert_eq!(restarting(&world, false), 0);
+    world.until(secs(11), "b took it", |w| w.nodes[&name("b")].runs);
+}
+
+#[test]
+fn outdated_restart_announcement_is_ignored() {
+    let mut world = world();
+    let (late, newer) = (restart_announcement(&world, 60_000, 1), restart_announcement(&world, 0, 2));
+    let mut newer = newer;
+    if let MessageBody::Status { beat: Some(beat), .. } = &mut newer.body {
+        Arc::make_mut(beat).back_within_ms = None;
+    }
+    heard(&mut world, newer);
+    heard(&mut world, late);
+    assert_eq!(restarting(&world, false), 0);
+}
+
+#[test]
+fn an_earlier_version_is_not_relied_on() {
+    let mut world = world();
+    world.earlier.insert(name("b"));
+    let id = restart(&mut world, None);
+    refused(&mut world, id, "it runs an older version");
+    world.run(secs(60));
+    assert!(world.serves("a"));
+}
+
+#[test]
+fn what_is_under_way_and_what_is_too_long_is_refused() {
+    let mut world = world();
+    for (within, word) in [(1, "2 s to 60 s"), (61, "2 s to 60 s")] {
+        let id = restart(&mut world, Some(within));
+        refused(&mut world, id, word);
+    }
+    let id = restart(&mut world, None);
+    let second = restart(&mut world, None);
+    assert!(
+        matches!(world.answer("a", second), Some(ClusterResponse::Refused { why }) if why.contains("already in progress"))
+    );
+    assert!(world.answer("a", id).is_none());
+    // A resource fails before b has confirmed the restart.
+    world.input("a", Input::ResourceFailed { group: GroupId::of_key(KEY), why: "apache2 has ended".into() });
+    refused(&mut world, id, "is being started, stopped");
+    world.ask("a", ClusterRequest::Shutdown);
+    let id = restart(&mut world, None);
+    assert!(matches!(world.answer("a", id), Some(ClusterResponse::Refused { why }) if why.contains("shutting down")));
+}

@@ -1,0 +1,158 @@
+//! Tests of a generation that is reused after a lost disk and a wrong clock. Acknowledgements of its first use must not
+//! count for the second (decision 24).
+
+use super::fixture::{LegacyFixture, OURS, settings, status};
+use crate::cluster::tests::world::{KEY, millis, name, secs};
+use crate::node::NodeIdentity;
+use crate::{
+    ArpProbeMode, Beat, Claim, ClaimState, Event, Fitness, Generation, GroupId, GroupSettings, JobKind, Message,
+    MessageBody, NodeState, PeerAck, RetryLimit, Sequence,
+};
+
+fn identity(chance: u32) -> NodeIdentity {
+    NodeIdentity {
+        uuid: OURS,
+        generation: Generation(1004),
+        sequence_seed: chance,
+        known: vec![],
+        unstopped: Default::default(),
+        agreed: Default::default(),
+        rights: Default::default(),
+    }
+}
+
+/// Returns node b, the home node of one group.
+fn home(chance: u32) -> LegacyFixture {
+    let group = GroupSettings {
+        id: GroupId::of_key(KEY),
+        key: KEY.to_owned(),
+        label: None,
+        nodes: vec![name("b"), name("a")],
+        interfaces: vec![],
+        probe: ArpProbeMode::Off,
+        retries: RetryLimit::default(),
+        has_data: false,
+        warm: false,
+        follows: false,
+        replica: None,
+    };
+    LegacyFixture::of(crate::ClusterSettings { groups: vec![group], ..settings() }, identity(chance))
+}
+
+/// Builds a heartbeat of a that claims no group and acknowledges everything that b has sent.
+fn answer(b: &LegacyFixture, number: u64) -> Message {
+    let group = GroupId::of_key(KEY);
+    let beat = Beat {
+        version: 1,
+        configuration: 7,
+        acks: vec![PeerAck { node: name("b"), generation: b.core.generation(), sequence: b.core.sender.last_sequence }],
+        claims: vec![Claim { group, state: ClaimState::Idle, epoch: 0, fitness: Fitness::Fit, to: None }],
+        ..Beat::default()
+    };
+    let beat = Some(std::sync::Arc::new(beat));
+    b.frame(number, MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat })
+}
+
+fn starts(b: &LegacyFixture) -> bool {
+    b.jobs.iter().any(|job| job.kind == JobKind::Start)
+}
+
+/// Replayed acknowledgements of a previous incarnation must not let the node take a group that its peer runs.
+#[test]
+fn replayed_acks_of_a_reused_generation_allow_no_start() {
+    let mut former = home(1 << 20);
+    let mut recorded = Vec::new();
+    for number in 1..30 {
+        let said = answer(&former, number);
+        recorded.push(said.clone());
+        former.receive(said);
+        former.pass(millis(100));
+    }
+    assert!(starts(&former), "they were answers when they were said");
+    // Try sequence numbers both below and above those of the previous incarnation.
+    for chance in [1, 1 << 29] {
+        let mut again = home(chance);
+        for said in &recorded {
+            again.receive(said.clone());
+            again.pass(millis(100));
+        }
+        assert!(!starts(&again) && !again.core.peers[&name("a")].incarnation.proof.given, "{chance}");
+        assert_ne!(again.core.hears_us(&again.core.peers[&name("a")]), Some(true), "{chance}");
+        // Fresh acknowledgements are still accepted.
+        for number in 30..40 {
+            again.receive(answer(&again, number));
+            again.pass(millis(100));
+        }
+        assert!(starts(&again), "{chance}");
+    }
+}
+
+/// A legacy peer's acknowledgement contains only a sequence number, and not our generation.
+#[test]
+fn replayed_legacy_acks_of_a_reused_generation_are_ignored() {
+    let joined = |chance| {
+        let mut b = LegacyFixture::with(identity(chance));
+        (0..3).for_each(|_| b.peer_sends(status(NodeState::Up)));
+        b.pass(secs(2));
+        b
+    };
+    let acknowledged = joined(1 << 20).core.sender.last_sequence;
+    for chance in [1, 1 << 29] {
+        let mut again = joined(chance);
+        again.peer_sends_unsequenced(MessageBody::Ack { sequence: acknowledged });
+        again.peer_sends(MessageBody::ShutDone);
+        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 0, "{chance}");
+        again.peer_sends_unsequenced(MessageBody::Ack { sequence: Sequence(again.core.sender.last_sequence.0) });
+        assert_eq!(again.count_events(|e| matches!(e, Event::PeerLeft { .. })), 1, "{chance}");
+    }
+}
+
+/// A failed stop must block the group even if it is reported by an incarnation that is never accepted.
+#[test]
+fn failed_stop_of_a_candidate_incarnation_blocks_the_group() {
+    for (state, free) in [(ClaimState::Idle, true), (ClaimState::Blocked, false)] {
+        let mut b = home(1 << 20);
+        let hears = |b: &mut LegacyFixture, life: u64, number: u64, state: ClaimState| {
+            let mut said = answer(b, number);
+            said.generation = Some(Generation(life));
+            if let MessageBody::Status { beat: Some(beat), .. } = &mut said.body {
+                let beat = std::sync::Arc::make_mut(beat);
+                beat.acks.clear();
+                beat.claims[0].state = state;
+            }
+            b.receive(said);
+            b.pass(millis(100));
+        };
+        (1..4).for_each(|number| hears(&mut b, 500, number, ClaimState::Idle));
+        hears(&mut b, 501, 1, state);
+        hears(&mut b, 500, 4, ClaimState::Idle);
+        b.pass(secs(120));
+        assert_eq!(starts(&b), free, "{state:?}");
+        // The peer unblocks the group with an idle claim that acknowledges our heartbeats.
+        b.generation = 502;
+        for number in 1..10 {
+            b.receive(answer(&b, number));
+            b.pass(millis(100));
+        }
+        assert!(starts(&b), "{state:?}");
+    }
+}
+
+/// Replayed messages of two incarnations arrive interleaved, and only the older incarnation is accepted.
+#[test]
+fn epoch_of_a_candidate_incarnation_is_recorded() {
+    let mut b = home(1);
+    b.receive(answer(&b, 1));
+    let mut later = answer(&b, 1);
+    later.generation = later.generation.map(|known| Generation(known.0 + 1));
+    let MessageBody::Status { beat: Some(beat), .. } = &mut later.body else { panic!("no beat") };
+    std::sync::Arc::make_mut(beat).claims[0].epoch = 5;
+    b.receive(later);
+    b.receive(answer(&b, 2));
+    let a = &b.core.peers[&name("a")];
+    assert!(
+        a.candidate.is_none() && a.incarnation.generation == Some(Generation(b.generation)),
+        "the known life goes on"
+    );
+    assert_eq!(b.core.highest_epoch(GroupId::of_key(KEY)), 5);
+}

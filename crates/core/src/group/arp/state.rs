@@ -1,0 +1,66 @@
+//! The state of the ARP probes for one group's service addresses. See arp.rs for when they are sent.
+
+use crate::api::network::ArpProbeResult;
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The delay before the next round after a host has answered. It is short at first, as the address may be about to
+/// expire.
+const AGAIN: Duration = Duration::from_millis(200);
+const AGAIN_LATER: Duration = Duration::from_secs(1);
+/// The delay before the next round after an inconclusive result.
+const AGAIN_USELESS: Duration = Duration::from_secs(5);
+/// The time by which the hands process may overrun a round before the request is repeated.
+const OVERRUN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The running round of ARP probes for one group, and the latest result.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ArpProbeState {
+    /// The start time of the running round.
+    pub(crate) asked: Option<Moment>,
+    /// The running round is out of date, and its result will be ignored. It must still finish, so that a flapping link
+    /// never causes overlapping rounds.
+    pub(crate) void: bool,
+    pub(crate) answer: Option<(Moment, ArpProbeResult)>,
+    /// A host has just stopped answering. One more round follows immediately, because a briefly slow network looks the
+    /// same.
+    pub(crate) fell_silent: bool,
+    /// The time at which probing began.
+    pub(crate) since: Option<Moment>,
+    pub(crate) told: Option<ArpProbeResult>,
+}
+
+impl ArpProbeState {
+    /// Returns when the next round is due. `span` is the duration of a round.
+    pub(crate) fn next_at(&self, span: Duration, now: Moment) -> Moment {
+        if let Some(asked) = self.asked {
+            return asked + span + OVERRUN_TIMEOUT;
+        }
+        match &self.answer {
+            _ if self.fell_silent => now,
+            None | Some((_, ArpProbeResult::Silent)) => now,
+            Some((at, ArpProbeResult::Useless { .. })) => *at + AGAIN_USELESS,
+            Some((at, ArpProbeResult::Answered { .. })) => {
+                let long = self.since.is_some_and(|since| now.since(since) > AGAIN_LATER * 10);
+                *at + if long { AGAIN_LATER } else { AGAIN }
+            }
+        }
+    }
+
+    /// Returns the times of the first probe and of the current result.
+    pub(crate) fn asked_and_answered(&self) -> Option<(Moment, Moment)> {
+        self.since.zip(self.answer.as_ref().map(|(at, _)| *at))
+    }
+
+    /// Discards all results, including that of the running round.
+    pub(crate) fn forget(&mut self) {
+        *self = ArpProbeState { asked: self.asked, void: self.asked.is_some(), ..ArpProbeState::default() };
+    }
+
+    /// Abandons the running round, because the hands process has exited.
+    pub(crate) fn lose_round(&mut self) {
+        (self.asked, self.void) = (None, false);
+    }
+}

@@ -1,0 +1,123 @@
+//! Turns a group's state transition into outputs: a job for the hands process, an event and a heartbeat.
+
+use crate::api::decision::{GroupDecision, SilenceTimeline};
+use crate::api::job::{GroupCondition, Job, JobId, JobKind};
+use crate::api::output::{Event, GroupChange, Output};
+use crate::cluster::Cluster;
+use crate::group::GroupStep;
+use crate::group::safety::SafeToTake;
+use crate::message::beat::ClaimState;
+use crate::names::GroupId;
+use crate::node::progress;
+use crate::peer::{Peer, PeerPresence};
+use crate::replica::LocalReplica;
+
+impl Cluster {
+    pub(crate) fn hands_up(&mut self, found: &[(GroupId, GroupCondition)]) {
+        self.incarnation.hands.up = true;
+        self.emit(Event::HandsUp);
+        if self.incarnation.generation_raised {
+            self.outbox.push(Output::PersistGeneration { generation: self.incarnation.identity.generation });
+        }
+        for peer in self.peers.values_mut() {
+            peer.incarnation.forget_disk();
+        }
+        self.write_records();
+        for index in 0..self.groups.len() {
+            let id = self.groups[index].settings.id;
+            // If a group could not be inspected, assume that parts of it are running.
+            let condition = found.iter().find(|(g, _)| *g == id).map_or(GroupCondition::Partial, |(_, c)| *c);
+            // An address lifetime that was read before a stall is out of date.
+            let stale = self.clock.stalls.draining && self.groups[index].claim_state() == ClaimState::Stopping;
+            let condition =
+                if stale && condition != GroupCondition::Stopped { GroupCondition::Partial } else { condition };
+            let untouched = self.is_maintained(id);
+            self.give_up_if_withheld(index);
+            let step = self.groups[index].on_inspected(condition, untouched, self.clock.now);
+            self.apply_step(index, step);
+        }
+    }
+
+    pub(crate) fn hands_down(&mut self) {
+        if self.incarnation.hands.up {
+            self.emit(Event::HandsDown);
+        }
+        self.incarnation.hands.up = false;
+        self.network.outside.forget();
+        self.quorum.lose_hands(self.clock.now);
+        self.peers.values_mut().for_each(|peer| peer.fencing.lose_hands());
+        for group in &mut self.groups {
+            group.job = None;
+            group.replica.iter_mut().for_each(LocalReplica::lose_hands);
+            group.warm.forget();
+            group.following = Default::default();
+            group.arp.lose_round();
+        }
+    }
+
+    /// Emits the job and the event of a transition, if the guard allows it, and schedules an immediate heartbeat.
+    pub(crate) fn apply_step(&mut self, index: usize, step: GroupStep) {
+        let Some(group) = self.groups.get_mut(index) else { return };
+        let (id, key) = (group.settings.id, group.settings.key.clone());
+        let keeps = step.change.as_ref().is_some_and(|(change, _)| *change == GroupChange::Kept);
+        if keeps && let Err(broken) = self.outbox.guard.keep(id, self.clock.now) {
+            let step = group.stop(&broken.what, self.clock.now);
+            self.outbox.report_violation(broken, self.clock.now);
+            return self.apply_step(index, step);
+        }
+        let with =
+            step.with.filter(|node| self.peers.get(node).is_some_and(|p| p.is_alive() && p.incarnation.beat.is_some()));
+        let stops = |kind| matches!(kind, JobKind::Stop | JobKind::Yield);
+        let job = step.job.map(|kind| {
+            let addresses_first = stops(kind) && !group.has_addresses();
+            Job { id: JobId(self.incarnation.hands.next_job), group: id, kind, with, addresses_first }
+        });
+        if let Some(broken) = job.as_ref().and_then(|job| self.outbox.guard.allow(job, self.clock.now).err()) {
+            // The transition can still be undone: neither its job nor a heartbeat has gone out.
+            group.hold_back(&broken.what, self.clock.now);
+            self.outbox.report_violation(broken, self.clock.now);
+            return;
+        }
+        if job.is_some() || step.change.is_some() {
+            self.sender.send_now();
+        }
+        if let Some((change, why)) = step.change {
+            self.outbox.push(Output::Report(Event::Group { group: id, key, change, why, cause: step.cause }));
+        }
+        if let Some(job) = job {
+            self.incarnation.hands.next_job += 1;
+            // An announcement runs alongside the current job and changes no state, so it is not tracked.
+            if job.kind != JobKind::Announce {
+                group.job = Some((job.id, job.kind));
+            }
+            self.outbox.push(Output::Run(job));
+        }
+    }
+
+    /// Returns the timeline of the last start or stop of a group on this node.
+    pub fn decision(&self, group: GroupId) -> Option<&GroupDecision> {
+        self.groups.iter().find(|g| g.settings.id == group).map(|g| &g.explanation.decision)
+    }
+
+    /// Builds the timeline of the start that `proof` allows.
+    pub(crate) fn start_decision(&self, index: usize, proof: &SafeToTake) -> GroupDecision {
+        let group = &self.groups[index];
+        let from = proof.from().and_then(|name| self.peers.get(name));
+        let silence = |peer: &Peer| if let PeerPresence::Dead(silent) = peer.presence { Some(silent) } else { None };
+        // Ignore a peer failure from before the group's previous start or stop: it did not cause this one.
+        let news = |silent: &SilenceTimeline| silent.verdict >= group.explanation.decision.at;
+        let mut decision = GroupDecision { from: from.map(|peer| peer.name.clone()), ..self.stop_decision(index) };
+        if proof.silent().is_some() {
+            decision.silence = from.and_then(silence).filter(news);
+            decision.arp_probe = group.arp.asked_and_answered();
+        } else if from.is_some() {
+            decision.letting_go = group.others.letting_go;
+        }
+        decision
+    }
+
+    /// Builds the timeline of a stop.
+    pub(crate) fn stop_decision(&self, index: usize) -> GroupDecision {
+        GroupDecision { asked: progress::asked_at(self, index), ..GroupDecision::at(self.clock.now) }
+    }
+}

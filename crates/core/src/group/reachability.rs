@@ -1,0 +1,132 @@
+//! Compares how many hosts outside the cluster each node reaches: the configured ping nodes, or else the neighbours
+//! that are probed while heartbeats fail on a service network.
+
+pub(crate) mod history;
+
+use crate::api::output::Event;
+use crate::cluster::Cluster;
+use crate::group::safety::SafeToTake;
+use crate::group::{ManagedGroup, StopReason, placement};
+use crate::message::NodeState;
+use crate::message::beat::ClaimState;
+use crate::names::NodeName;
+use crate::peer::Peer;
+use std::cmp::Ordering;
+use std::time::Duration;
+
+/// A difference must last for three probes, because the nodes do not notice a dead host at the same instant. The router
+/// is probed every 150 ms, other neighbours in every seventh round.
+const ROUTER_LASTS: Duration = Duration::from_millis(450);
+const NEIGHBOURS_LAST: Duration = Duration::from_millis(3150);
+/// The number of heartbeat intervals for which a difference must last: for ping nodes, and below for neighbours.
+const BEATS: u32 = 3;
+const BEATS_OUTSIDE: u32 = 2;
+
+/// The number of outside hosts that this node reaches, and the number that a peer reaches.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReachComparison {
+    pub(crate) ours: u16,
+    pub(crate) theirs: u16,
+    pub(crate) of: OutsideHostKind,
+}
+
+/// The kind of host that was probed. For routers and neighbours the count is 1 if any of them answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OutsideHostKind {
+    Pings,
+    Router,
+    Neighbours,
+}
+
+impl ReachComparison {
+    pub(crate) fn more(&self) -> u16 {
+        self.theirs.saturating_sub(self.ours)
+    }
+
+    pub(crate) fn reason(self) -> StopReason {
+        match self.of {
+            OutsideHostKind::Pings => StopReason::FewerPings { ours: self.ours, theirs: self.theirs },
+            OutsideHostKind::Router | OutsideHostKind::Neighbours => StopReason::CutOff,
+        }
+    }
+
+    /// Returns the cap on the backoff before a move. A node that reaches no neighbour serves no client, so that move
+    /// gets no backoff. Missing some ping nodes is less urgent.
+    pub(crate) fn max_delay(self, keepalive: Duration) -> Duration {
+        if self.of == OutsideHostKind::Pings { Duration::MAX } else { self.min_delay(keepalive) }
+    }
+
+    /// Returns how long the difference must last before the group moves.
+    pub(crate) fn min_delay(self, keepalive: Duration) -> Duration {
+        match self.of {
+            OutsideHostKind::Pings => keepalive * BEATS,
+            OutsideHostKind::Router => ROUTER_LASTS.max(keepalive * BEATS_OUTSIDE),
+            OutsideHostKind::Neighbours => NEIGHBOURS_LAST.max(keepalive * BEATS_OUTSIDE),
+        }
+    }
+}
+
+impl Cluster {
+    /// Compares the reachability of this node and the peer. Returns `None` unless both are known.
+    pub(crate) fn compare_reach(&self, peer: &Peer, group: &ManagedGroup) -> Option<ReachComparison> {
+        if let Some(ours) = self.pings.count() {
+            return Some(ReachComparison { ours, theirs: peer.reached()?, of: OutsideHostKind::Pings });
+        }
+        self.compare_neighbours(peer, group)
+    }
+
+    pub(crate) fn pinged(&mut self, node: &NodeName) {
+        if self.pings.answered(node, self.clock.now) {
+            self.emit(Event::PeerState { node: node.clone(), state: NodeState::Ping });
+        }
+    }
+
+    /// Declares ping nodes dead that have not answered within `deadping`.
+    pub(crate) fn detect_pings(&mut self) {
+        for node in self.pings.drop_silent(self.settings.deadping, &self.clock) {
+            self.emit(Event::PingDead { node });
+        }
+    }
+
+    /// Records, for a running group, how many more hosts the best eligible peer reaches.
+    pub(crate) fn watch_reach(&mut self, index: usize) {
+        if self.groups[index].claim_state() != ClaimState::Running {
+            return;
+        }
+        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let more =
+            placement::better_connected_peer(&self.groups[index], self).map_or(0, |(_, outreach)| outreach.more());
+        self.groups[index].reach.note(more, deadtime, now);
+    }
+
+    /// Lets an operator keep the group here although a peer reaches more ping nodes. An operator cannot override the
+    /// loss of all neighbours.
+    pub(crate) fn accept_reach(&mut self, index: usize) {
+        let ahead = placement::better_connected_peer(&self.groups[index], self)
+            .filter(|(_, outreach)| outreach.of == OutsideHostKind::Pings);
+        if let Some((_, outreach)) = ahead {
+            self.groups[index].reach.accept(outreach.more());
+        }
+    }
+
+    /// Updates the reachability history when a peer releases the group to this node.
+    ///
+    /// Returns true if that peer is the home node and reaches fewer hosts, so that a failback is due later.
+    pub(crate) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
+        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let Some(giver) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };
+        let Some(ReachComparison { ours, theirs, of }) = self.compare_reach(giver, &self.groups[index]) else {
+            return false;
+        };
+        let is_home = self.groups[index].settings.home() == Some(&giver.name);
+        let reach = &mut self.groups[index].reach;
+        match ours.cmp(&theirs) {
+            Ordering::Greater if proof.is_for_reach() => reach.note_move(deadtime, now),
+            // Accept the peer's lead in ping nodes only. If this node reaches no neighbour, the group must move back.
+            Ordering::Less if of == OutsideHostKind::Pings => reach.accept(theirs - ours),
+            // The move had another cause, such as carrier loss, so it does not count towards the backoff.
+            Ordering::Greater | Ordering::Less | Ordering::Equal => {}
+        }
+        ours > theirs && is_home
+    }
+}

@@ -1,0 +1,313 @@
+//! Reconciles each group: applies the placement and safety rules until its state no longer changes.
+
+use crate::api::command::SuggestedCommand::{Cleanup, EndMaintenance};
+use crate::api::job::{JobId, JobKind, JobOutcome};
+use crate::api::output::{Event, GroupChange};
+use crate::cluster::Cluster;
+use crate::group::placement::{self, ActivePlacement, StandbyPlacement};
+use crate::group::safety;
+use crate::group::{ActiveGroup, StopReason};
+use crate::message::NodeState;
+use crate::message::beat::{ClaimState, Fitness};
+use crate::names::GroupId;
+use crate::node::commands::refusals;
+use crate::peer::{Peer, PeerPresence, PeerProtocol};
+
+/// Maximum number of transitions of one group per input. A few are normal (want, then start); more would be a loop.
+const STEPS_MAX: usize = 4;
+
+impl Cluster {
+    pub(crate) fn reconcile_groups(&mut self) {
+        for index in 0..self.groups.len() {
+            self.watch_home(index);
+            self.age_failures(index);
+            self.watch_reach(index);
+            self.recheck_deferred_failure(index);
+            self.reconcile_warm(index);
+            for _ in 0..STEPS_MAX {
+                if !self.reconcile_group(index) {
+                    break;
+                }
+            }
+        }
+    }
+
+    pub(crate) fn job_done(&mut self, id: JobId, group: GroupId, outcome: JobOutcome) {
+        let Some(index) = self.index_of(group) else { return };
+        // Stop a suspended group first: an inspection would report its addresses as missing, and cause them to be
+        // added.
+        if self.groups[index].is_suspended() && self.groups[index].job.is_some_and(|(job, _)| job == id) {
+            self.give_up_if_withheld(index);
+        }
+        let successor = placement::successor(&self.groups[index], self);
+        let (untouched, now) = (self.is_maintained(group), self.clock.now);
+        let step = self.groups[index].done(id, outcome, successor, untouched, now);
+        self.apply_step(index, step);
+    }
+
+    /// Returns whether this node can run the group, and if not, why.
+    pub(crate) fn fitness(&self, index: usize) -> Fitness {
+        let Some(group) = self.groups.get(index) else { return Fitness::Unable };
+        match self.obstacle(index) {
+            Some(Fitness::Unable) => Fitness::Unable,
+            _ if group.failures.failed.is_some() => Fitness::Failed,
+            Some(obstacle) => obstacle,
+            None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
+            None if self.is_replica_stale(index) || group.is_free() && self.is_partly_partitioned() => Fitness::Unable,
+            None if self.switchover_blocker(index).is_some() => Fitness::Unable,
+            None => Fitness::Fit,
+        }
+    }
+
+    /// Returns a reason against running the group here that no operator can override. Earlier failures are not
+    /// included.
+    pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
+        let group = self.groups.get(index)?;
+        let uncabled = || group.settings.interfaces.iter().any(|interface| self.network.lacks_carrier(interface));
+        match self.incarnation.hands.up && !self.incarnation.is_leaving() {
+            false => Some(Fitness::Unable),
+            true => (group.missing_interface.is_some() || uncabled()).then_some(Fitness::NoCarrier),
+        }
+    }
+
+    /// Returns the fitness to announce in heartbeats.
+    ///
+    /// This also reports `Unable` if a third node would block the start, because a group released to this node would
+    /// then run nowhere.
+    pub(crate) fn announced_fitness(&self, index: usize) -> Fitness {
+        let (fitness, id) = (self.fitness(index), self.groups[index].settings.id);
+        let keeps = |peer: &Peer| match peer.presence {
+            PeerPresence::Left => false,
+            PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
+            _ if self.is_newcomer(peer) => false,
+            PeerPresence::NeverHeard => true,
+            PeerPresence::Dead(_) => !self.judges_silence(),
+        };
+        let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
+        let is_kept = self.is_isolated() || held && self.peers.values().any(keeps);
+        match fitness {
+            Fitness::Fit if is_kept || self.groups[index].is_suspended() => Fitness::Unable,
+            Fitness::Fit if self.groups[index].hold().is_some() && self.was_cut_off_lately() => Fitness::NoCarrier,
+            fitness => fitness,
+        }
+    }
+
+    fn watch_home(&mut self, index: usize) {
+        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let group = &self.groups[index];
+        let id = group.settings.id;
+        // Do not fail back to a home node that reaches fewer outside hosts: it would only return the group.
+        let home = group.settings.home().and_then(|h| self.peers.get(h));
+        let behind =
+            home.is_some_and(|p| self.compare_reach(p, group).is_some_and(|outreach| outreach.theirs < outreach.ours));
+        let group = &mut self.groups[index];
+        if behind {
+            group.reach.extend_backoff(deadtime, now);
+        }
+        let fit = home.is_some_and(|p| p.would_take(id) && !behind);
+        group.others.home_fit_since = if fit { group.others.home_fit_since.or(Some(now)) } else { None };
+    }
+
+    /// Makes at most one transition of a group. Returns true if it made one.
+    fn reconcile_group(&mut self, index: usize) -> bool {
+        match self.groups[index].claim_state() {
+            ClaimState::Running | ClaimState::Starting => self.reconcile_active(index),
+            ClaimState::Idle | ClaimState::Want => self.reconcile_standby(index),
+            ClaimState::Stopping => {
+                self.reconcile_addresses(index);
+                self.reconcile_leftover(index)
+            }
+            ClaimState::Blocked => false,
+        }
+    }
+
+    fn reconcile_active(&mut self, index: usize) -> bool {
+        if !self.incarnation.hands.up {
+            return false;
+        }
+        let fitness = self.fitness(index);
+        self.watch_carrier(index, fitness);
+        let is_undecided = self.contest(index, fitness);
+        let decision = {
+            let old = self.legacy_peer().map(|_| self.keep_with_legacy_peer(index));
+            let overruled =
+                self.peer_has_grant(index).then_some(ActivePlacement::Go { reason: StopReason::Outdated, to: None });
+            let decided = overruled.or(old).or(is_undecided.then_some(ActivePlacement::Stay));
+            decided.unwrap_or_else(|| placement::place_active(&self.groups[index], fitness, self))
+        };
+        let decision = self.track_conflict(index, decision);
+        let decision = self.reconcile_suspension(index, fitness, decision);
+        self.track_resumed_peer(index);
+        match decision {
+            ActivePlacement::Stay => false,
+            // Postpone a switchover until the restarted target's new incarnation is accepted.
+            ActivePlacement::Go { reason, to: Some(to) }
+                if reason.is_planned() && self.has_pending_incarnation(&to) =>
+            {
+                false
+            }
+            ActivePlacement::Go { reason, to } => {
+                let (now, deadtime) = (self.clock.now, self.deadtime());
+                if matches!(reason, StopReason::FewerPings { .. } | StopReason::CutOff) {
+                    self.groups[index].reach.note_move(deadtime, now);
+                }
+                let facts = self.stop_decision(index);
+                let step = self.groups[index].release(&reason, to, now);
+                self.groups[index].explanation.decision = facts;
+                self.apply_step(index, step);
+                true
+            }
+        }
+    }
+
+    /// Announces the addresses again when a peer that was wrongly declared dead resumes and releases the group:
+    /// neighbours may have cached its MAC address. See conflict.rs for a peer that still claims the group.
+    fn track_resumed_peer(&mut self, index: usize) {
+        let group = &self.groups[index];
+        let Some(ActiveGroup { taken_from: Some((name, generation)), conflicting_peer: rival, .. }) = group.hold()
+        else {
+            return;
+        };
+        let peer = self.peers.get(name).filter(|p| {
+            let same = generation.is_none() || p.incarnation.generation == *generation;
+            same && rival.is_none()
+        });
+        // The resumed peer may shut down straight away.
+        let gone = |p: &Peer| p.presence == PeerPresence::Left;
+        let over = peer.is_none_or(|p| gone(p) || p.is_alive() && !p.holds(group.settings.id));
+        let announces = peer.is_some() && !group.is_suspended();
+        if over && let Some(hold) = self.groups[index].hold_mut() {
+            hold.taken_from = None;
+        }
+        if over && announces {
+            self.apply_step(index, crate::group::GroupStep::job(JobKind::Announce));
+        }
+    }
+
+    fn reconcile_standby(&mut self, index: usize) -> bool {
+        let fitness = self.fitness(index);
+        let now = self.clock.now;
+        if placement::is_release_obsolete(&self.groups[index], fitness, self) {
+            self.groups[index].revoke_release();
+            self.sender.send_now();
+        }
+        let decision = match self.legacy_peer() {
+            Some(_) => self.acquire_with_legacy_peer(index, fitness),
+            None => placement::place_standby(&self.groups[index], fitness, self),
+        };
+        let left_alone = self.is_maintained(self.groups[index].settings.id);
+        let (decision, held_back) = match decision {
+            wish @ StandbyPlacement::Want { .. } if left_alone => {
+                (StandbyPlacement::Leave, wish != StandbyPlacement::Leave && self.knows_all_peer_claims())
+            }
+            decision => (decision, false),
+        };
+        let group = &mut self.groups[index];
+        match decision {
+            StandbyPlacement::Leave if group.claim_state() == ClaimState::Want => {
+                group.withdraw(now);
+                self.sender.send_now();
+                true
+            }
+            StandbyPlacement::Leave => {
+                let because = || format!("failover is paused during maintenance (to end it: {EndMaintenance})");
+                match held_back.then(because).or_else(|| self.why_not_here(index, fitness)) {
+                    Some(why) => self.log_refusal(index, why),
+                    None => self.groups[index].explanation.refusal = None,
+                }
+                false
+            }
+            StandbyPlacement::Want { of }
+                if group.claim_state() != ClaimState::Want || group.state.to() != of.as_ref() =>
+            {
+                group.want(of, now);
+                self.sender.send_now();
+                true
+            }
+            StandbyPlacement::Want { of: Some(_) } => false,
+            StandbyPlacement::Want { of: None } => self.try_to_take(index),
+        }
+    }
+
+    fn try_to_take(&mut self, index: usize) -> bool {
+        // Start nothing until the messages queued during a stall are processed: a release among them may have been
+        // revoked.
+        if self.clock.stalls.draining {
+            return false;
+        }
+        let id = self.groups[index].settings.id;
+        let now = self.clock.now;
+        match safety::examine(self, index) {
+            Ok(proof) => {
+                let sent = placement::is_sent_here(&self.groups[index], &proof, self);
+                if self.groups[index].is_ordered_here() {
+                    self.accept_reach(index);
+                }
+                let due = self.note_reach_of(index, &proof) || placement::failback_due(&self.groups[index], self);
+                let highest = self.highest_epoch(id);
+                // Remember the silent peer, which may only be stalled. A legacy peer needs no tracking: it restarts
+                // itself after a partition.
+                let silent = proof
+                    .silent()
+                    .and_then(|node| self.peers.get(node))
+                    .filter(|p| p.incarnation.protocol != PeerProtocol::Heartbeat);
+                let silent = silent.map(|p| (p.name.clone(), p.incarnation.generation));
+                let facts = self.start_decision(index, &proof);
+                let hold = ActiveGroup { failback_pending: due && !sent, taken_from: silent, ..ActiveGroup::default() };
+                let step = self.groups[index].take(proof, highest, hold, now);
+                self.groups[index].explanation.decision = facts;
+                self.apply_step(index, step);
+                self.forget_unstopped(id);
+                true
+            }
+            Err(doubt) => {
+                if !doubt.is_transient() {
+                    self.log_refusal(index, doubt.to_string());
+                }
+                false
+            }
+        }
+    }
+
+    /// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
+    /// transient.
+    fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
+        let awaits = self.groups[index].awaits_lead().or_else(|| self.why_replica_is_stale(index));
+        let own = match fitness {
+            Fitness::NoCarrier => self.groups[index]
+                .missing_interface
+                .as_deref()
+                .unwrap_or("no carrier on the interface of its service address on this node"),
+            Fitness::Failed => {
+                &format!("it failed on this node and will be retried later (fix it, then run `{Cleanup}`)")
+            }
+            Fitness::Unable => awaits.as_deref()?,
+            Fitness::Fit => return None,
+        };
+        let alone = self.incarnation.state == NodeState::Active
+            && !self.clock.stalls.draining
+            && self.is_nobody_else_able(index);
+        let listed = self.groups[index].settings.rank(&self.settings.me).is_some();
+        let there = || refusals::why_not_there(self, index);
+        // The message about a stale replica ends with a command, so it must come last.
+        let outdated = fitness == Fitness::Unable && self.is_replica_stale(index);
+        (alone && listed && !self.incarnation.is_leaving())
+            .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
+    }
+
+    fn log_refusal(&mut self, index: usize, why: String) {
+        let (group, now) = (&mut self.groups[index], self.clock.now);
+        if group.explanation.refusal.replace(why.clone()).as_ref() != Some(&why)
+            && group.explanation.told.should_report(why.clone(), now)
+        {
+            let (group, key) = (group.settings.id, group.settings.key.clone());
+            self.emit(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
+        }
+    }
+
+    pub(crate) fn highest_epoch(&self, id: GroupId) -> u64 {
+        let said = self.peers.values().filter_map(|p| p.last_claim(id)).map(|c| c.epoch);
+        let heard = self.index_of(id).map(|index| self.groups[index].epochs.heard);
+        said.chain(heard).max().unwrap_or(0)
+    }
+}

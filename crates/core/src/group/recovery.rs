@@ -1,0 +1,195 @@
+//! Handles failed resources: restart the group on this node, then fail over, then retry later.
+
+pub(crate) mod history;
+
+use crate::api::job::{JobKind, WarmState};
+use crate::cluster::Cluster;
+use crate::group::placement;
+use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX};
+use crate::message::beat::{ClaimState, Fitness};
+use crate::names::GroupId;
+use crate::peer::{Peer, PeerPresence};
+use crate::time::Moment;
+use crate::time::ms;
+use std::time::Duration;
+
+/// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to begin.
+const TURN: Duration = Duration::from_millis(500);
+/// After a failed start the primary is stopped as soon as its replica is in sync. The peer gets this long to report that.
+const REPLICA_REPORTS_WITHIN: Duration = Duration::from_secs(2);
+
+impl Cluster {
+    /// Handles a failed resource. A group that is starting or stopping needs no action: that job deals with the
+    /// failure.
+    pub(crate) fn resource_failed(&mut self, id: GroupId, why: &str) {
+        let Some(index) = self.index_of(id) else { return };
+        if self.is_maintained(id) {
+            let step = self.groups[index].leave_failed(why, self.clock.now);
+            return self.apply_step(index, step);
+        }
+        if self.groups[index].leftover().is_some() {
+            // A group left by the previous daemon is only adopted while it is healthy.
+            let step = self.groups[index].stop(why, self.clock.now);
+            return self.apply_step(index, step);
+        }
+        if !self.incarnation.hands.up {
+            return;
+        }
+        self.give_up_if_withheld(index);
+        let group = &self.groups[index];
+        if group.is_free() {
+            // Ignore the failure while the warm services are starting or stopping: that job deals with it.
+            if group.failures.failed.is_none() && (!group.settings.warm || group.warm.state == WarmState::Warm) {
+                let step = self.groups[index].fail_on_standby(why, self.clock.now);
+                self.apply_step(index, step);
+            }
+            return;
+        }
+        if group.claim_state() == ClaimState::Stopping && group.settings.warm {
+            self.groups[index].lose_warmth(self.clock.now);
+        }
+        if self.groups[index].claim_state() != ClaimState::Running {
+            return;
+        }
+        let successor = placement::successor(&self.groups[index], self);
+        let now = self.clock.now;
+        let step = self.groups[index].fail(why, successor, now);
+        self.apply_step(index, step);
+    }
+
+    /// Treats a refusing port as a failed start, but only if a peer can take over: the group's other ports may still
+    /// work.
+    pub(crate) fn port_refused(&mut self, id: GroupId, why: &str) {
+        let Some(index) = self.index_of(id) else { return };
+        let group = &self.groups[index];
+        let runs = group.hold().is_some() && group.claim_state() == ClaimState::Running && group.job.is_none();
+        if runs
+            && self.incarnation.hands.up
+            && !self.is_maintained(id)
+            && let Some(successor) = placement::successor(group, self)
+        {
+            let step = self.groups[index].fail_start_late(why, successor, self.clock.now);
+            self.apply_step(index, step);
+        }
+    }
+
+    /// Periodically inspects a group that failed during maintenance. An operator may have fixed it, or the inspection
+    /// at the end of the maintenance may have been cancelled.
+    pub(crate) fn recheck_deferred_failure(&mut self, index: usize) {
+        let (now, group) = (self.clock.now, &mut self.groups[index]);
+        let idle = group.job.is_none() && self.incarnation.hands.up;
+        let ailing = group.hold_mut().and_then(|hold| hold.deferred_failure.as_mut());
+        if idle
+            && let Some(ailing) = ailing
+            && self.clock.due(ailing.next_check)
+        {
+            *ailing = DeferredFailure::new(&ailing.why, now);
+            self.apply_step(index, GroupStep::job(JobKind::Inspect));
+        }
+    }
+
+    /// Unblocks a group whose stuck resource has exited by itself. The stop is repeated to verify that nothing is left.
+    pub(crate) fn on_blocked_group_exited(&mut self, id: GroupId) {
+        let Some(index) = self.index_of(id) else { return };
+        if self.incarnation.hands.up && self.groups[index].claim_state() == ClaimState::Blocked {
+            let step = self.groups[index].retry_stop(
+                "the resource that was stuck has exited by itself; running its stop action again to clean up",
+                self.clock.now,
+            );
+            self.apply_step(index, step);
+        }
+    }
+
+    /// Clears the failed state of a group once its retry time has come.
+    pub(crate) fn age_failures(&mut self, index: usize) {
+        if self.groups[index].failures.failed.is_none() || self.clock.stalls.draining {
+            return;
+        }
+        let (served, now) = (self.is_served_elsewhere(index), self.clock.now);
+        if let Some(failed) = &mut self.groups[index].failures.failed {
+            failed.unserved_since = if served { None } else { failed.unserved_since.or(Some(now)) };
+        }
+        let due = self.retry_at(index).is_some_and(|at| self.clock.due(at));
+        if due && self.groups[index].is_free() {
+            let why = if served {
+                "retrying the group: the waiting time after its failure on this node has passed"
+            } else {
+                "no other node can run it, so this node tries again"
+            };
+            let step = self.groups[index].try_again(why);
+            self.apply_step(index, step);
+        }
+    }
+
+    /// Returns when a group that failed on this node may be retried, or `None` if it has not failed.
+    ///
+    /// An outage is the worst outcome, so the long ban applies only while a peer runs the group.
+    pub(crate) fn retry_at(&self, index: usize) -> Option<Moment> {
+        let group = &self.groups[index];
+        let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
+            return group.failures.barred_until(&group.settings.retries);
+        };
+        let id = group.settings.id;
+        // A peer whose newest message is not yet accepted may be running the group.
+        let may_take = |p: &Peer| is_unknown(p) || p.candidate.is_some() || p.is_fit(id);
+        let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
+        let is_unable = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Unable);
+        let had_it_last = group.epochs.held >= group.epochs.known;
+        let others_first = if self.peers.values().any(may_take) {
+            // Leave the group to the healthy peer. Retry here only if that peer does not start it in time.
+            unserved_since + RETRY_DELAY_MAX
+        } else if group.settings.replica.is_some_and(|copy| copy.reports) && self.peers.values().any(is_unable) {
+            unserved_since + REPLICA_REPORTS_WITHIN
+        } else if had_it_last && self.peers.values().any(failed_too) {
+            // The group failed here last, so the peer gets the next attempt.
+            group.failures.given_up_at().map_or(unserved_since, |at| at + TURN)
+        } else {
+            unserved_since
+        };
+        Some(group.failures.next_try().max(others_first))
+    }
+
+    /// Returns whether a peer holds the group and has carrier.
+    pub(crate) fn is_served_elsewhere(&self, index: usize) -> bool {
+        let id = self.groups[index].settings.id;
+        let serves = |p: &Peer| p.claim(id).is_some_and(|c| c.state.is_held() && c.fitness != Fitness::NoCarrier);
+        self.peers.values().any(serves) || self.legacy_peer().is_some() && self.legacy_peer_holds(index)
+    }
+
+    /// Returns whether every peer is down or has reported that it cannot run the group.
+    pub(crate) fn is_nobody_else_able(&self, index: usize) -> bool {
+        let id = self.groups[index].settings.id;
+        !self.peers.values().any(|p| is_unknown(p) || p.holds(id) || p.is_fit(id))
+    }
+
+    /// Returns whether every peer has either reported its claims or is known to be down.
+    pub(crate) fn knows_all_peer_claims(&self) -> bool {
+        !self.peers.values().any(is_unknown)
+    }
+
+    /// Explains the group's current state, for `status`.
+    pub(crate) fn explain_state(&self, index: usize) -> String {
+        let group = &self.groups[index];
+        let lacks =
+            group.missing_interface.clone().filter(|_| !group.claim_state().is_held()).or_else(|| group.awaits_lead());
+        let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
+        // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
+        let why = match &group.warm.alone {
+            Some(alone) if group.claim_state() == ClaimState::Running => {
+                format!("{why}; its warm services failed to start on this node without the service address: {alone}")
+            }
+            _ => why,
+        };
+        match self.retry_at(index).filter(|at| *at > self.clock.now && !group.claim_state().is_held()) {
+            Some(at) => {
+                format!("{why} (next attempt on this node in {} s)", ms(at.since(self.clock.now)).div_ceil(1000))
+            }
+            None => why,
+        }
+    }
+}
+
+/// Returns whether the peer may be up but has not reported its claims.
+fn is_unknown(peer: &Peer) -> bool {
+    matches!(peer.presence, PeerPresence::NeverHeard) || peer.is_alive() && peer.incarnation.beat.is_none()
+}

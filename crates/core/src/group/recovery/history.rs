@@ -1,0 +1,188 @@
+//! The failure history of a group on this node: restarts within a sliding window, bans and retry times.
+
+use crate::settings::RetryLimit;
+use crate::time::Moment;
+use crate::util::backoff::backoff_delay;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The initial retry delay while no node runs the group. The first retry is immediate; then this delay doubles each
+/// time.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The longest retry delay while no node runs the group.
+pub(crate) const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
+/// A failure that comes this long after the start of the previous attempt resets the retry delay.
+const STREAK_WINDOW: Duration = Duration::from_secs(30);
+/// The shortest ban of this node while a peer runs the group. Normally the ban lasts for the retry window.
+const BAR_MIN: Duration = Duration::from_secs(10);
+
+/// The failure history of one group on this node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FailureHistory {
+    /// Set while the group is banned from this node.
+    pub(crate) failed: Option<CurrentFailure>,
+    /// The times of the failures within the retry window, oldest first. The number of allowed restarts bounds its
+    /// length.
+    recent: VecDeque<Moment>,
+    given_up: Option<GroupBan>,
+    /// The group has not run for a full window since its last ban, so the next failure bans it without a restart.
+    on_trial: bool,
+    /// The number of attempts that failed in quick succession. `begun` is the start of the last one.
+    row: u32,
+    begun: Option<Moment>,
+}
+
+/// The cause of a ban, and the time since which no node has run the group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct CurrentFailure {
+    pub(crate) why: String,
+    pub(crate) unserved_since: Option<Moment>,
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+struct GroupBan {
+    /// The start of the latest ban.
+    at: Moment,
+    /// The number of consecutive bans. Each one doubles the duration.
+    times: u32,
+}
+
+impl FailureHistory {
+    /// Records the failure of the attempt that started at `begun`. Returns the number of failures within the window,
+    /// and whether a local restart is still allowed.
+    pub(crate) fn note(&mut self, retries: &RetryLimit, begun: Moment, now: Moment) -> (u32, bool) {
+        let follows = self.begun.is_some_and(|before| now.since(before) < STREAK_WINDOW);
+        self.row = if follows { self.row.saturating_add(1) } else { 1 };
+        self.begun = Some(begun);
+        self.recent.retain(|at| now.since(*at) < retries.within);
+        self.recent.push_back(now);
+        let count = u32::try_from(self.recent.len()).unwrap_or(u32::MAX);
+        if count > retries.count {
+            // The limit is already exceeded, so the oldest failure no longer matters.
+            self.recent.pop_front();
+        }
+        self.on_trial &= now.since(begun) < retries.within;
+        (count, count <= retries.count && !self.on_trial)
+    }
+
+    /// Bans the group from this node, so that a peer takes over.
+    pub(crate) fn give_up(&mut self, retries: &RetryLimit, why: &str, now: Moment) {
+        let unserved_since = self.failed.take().and_then(|before| before.unserved_since);
+        self.failed = Some(CurrentFailure { why: why.to_owned(), unserved_since });
+        let times = match self.given_up {
+            // This was an early retry, made because no peer ran the group. It does not lengthen the ban.
+            Some(before) if now.since(before.at) < barred(retries, before.times) => before.times,
+            Some(before) if now.since(before.at) < barred(retries, before.times) * 2 => before.times.saturating_add(1),
+            _ => 1,
+        };
+        self.given_up = Some(GroupBan { at: now, times });
+        self.on_trial = true;
+    }
+
+    /// Returns the end of the ban, which applies while a peer runs the group.
+    pub(crate) fn barred_until(&self, retries: &RetryLimit) -> Option<Moment> {
+        self.given_up.map(|g| g.at + barred(retries, g.times))
+    }
+
+    /// Returns the time of the next retry while no node runs the group. The delay counts from the start of the last
+    /// attempt, so a slow failure needs no extra wait.
+    pub(crate) fn next_try(&self) -> Moment {
+        let pause =
+            if self.row > 1 { backoff_delay(RETRY_DELAY, self.row - 1).min(RETRY_DELAY_MAX) } else { Duration::ZERO };
+        self.begun.map_or(Moment::default(), |begun| begun + pause)
+    }
+
+    /// Returns the start of the latest ban.
+    pub(crate) fn given_up_at(&self) -> Option<Moment> {
+        self.given_up.map(|g| g.at)
+    }
+}
+
+/// Returns the duration of the ban after `times` consecutive bans.
+fn barred(retries: &RetryLimit, times: u32) -> Duration {
+    backoff_delay(retries.within.max(BAR_MIN), times)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    const RETRIES: RetryLimit = RetryLimit { count: 3, within: Duration::from_secs(600) };
+
+    fn at(s: u64) -> Moment {
+        Moment::from_ms(s * 1000)
+    }
+
+    /// Records a failure at second `s`, after one second of running.
+    fn fails(failures: &mut FailureHistory, retries: &RetryLimit, s: u64) -> (u32, bool) {
+        failures.note(retries, at(s.saturating_sub(1)), at(s))
+    }
+
+    #[test]
+    fn failures_age_one_by_one() {
+        let mut failures = FailureHistory::default();
+        for (s, count) in [(0, 1), (300, 2), (500, 3)] {
+            assert_eq!(fails(&mut failures, &RETRIES, s), (count, true));
+        }
+        // Only the first failure has left the window.
+        assert_eq!(fails(&mut failures, &RETRIES, 600), (3, true));
+        assert_eq!(fails(&mut failures, &RETRIES, 700), (4, false));
+        // A failure above the limit does not reset the count.
+        assert_eq!(fails(&mut failures, &RETRIES, 800), (4, false));
+        assert_eq!(fails(&mut failures, &RETRIES, 2000), (1, true));
+    }
+
+    #[test]
+    fn no_restart_after_a_ban_until_the_group_has_run_for_a_window() {
+        let mut failures = FailureHistory::default();
+        failures.give_up(&RETRIES, "it ended", at(0));
+        assert_eq!(failures.note(&RETRIES, at(5000 - 599), at(5000)), (1, false));
+        assert_eq!(failures.note(&RETRIES, at(5100 - 600), at(5100)), (2, true));
+        assert_eq!(fails(&mut failures, &RETRIES, 5200), (3, true));
+    }
+
+    #[test]
+    fn without_retries_the_first_failure_is_one_too_many() {
+        let none = RetryLimit { count: 0, within: Duration::from_secs(600) };
+        let mut failures = FailureHistory::default();
+        assert_eq!(fails(&mut failures, &none, 0), (1, false));
+        assert_eq!(fails(&mut failures, &none, 1), (1, false));
+    }
+
+    #[test]
+    fn retry_delay_grows_to_ten_seconds_and_resets_after_a_quiet_period() {
+        let mut failures = FailureHistory::default();
+        for (begun, late) in [(at(1000), 0), (at(5000), 0), (at(9000), 40)] {
+            let mut begun = begun;
+            for wanted in [0, 500, 1000, 2000, 4000, 8000, 10_000, 10_000] {
+                failures.note(&RETRIES, begun, begun + Duration::from_millis(late));
+                failures.give_up(&RETRIES, "it ended", begun);
+                assert_eq!(failures.next_try().since(begun), Duration::from_millis(wanted));
+                begun = failures.next_try();
+            }
+        }
+    }
+
+    #[test]
+    fn ban_doubles_while_a_peer_runs_the_group() {
+        let mut failures = FailureHistory::default();
+        assert_eq!(failures.barred_until(&RETRIES), None);
+        let mut now = at(1000);
+        for wanted in [600, 1200, 2400, 4800, 9600, 19_200, 38_400, 38_400] {
+            failures.give_up(&RETRIES, "it ended", now);
+            // A failed early retry does not lengthen the ban.
+            now = now + Duration::from_secs(1);
+            failures.give_up(&RETRIES, "it ended", now);
+            let next = failures.barred_until(&RETRIES).unwrap();
+            assert_eq!(next.since(now), Duration::from_secs(wanted));
+            now = next;
+        }
+        // After twice the ban's duration without a failure, the backoff resets.
+        let quiet = now + Duration::from_secs(600 * 128);
+        failures.give_up(&RETRIES, "it ended", quiet);
+        assert_eq!(failures.barred_until(&RETRIES).unwrap().since(quiet), Duration::from_secs(600));
+    }
+}

@@ -1,0 +1,80 @@
+//! The messages that explain why a start was safe.
+
+use super::{ArpEvidence, ReleaseReason, StartEvidence};
+use crate::api::command::SuggestedCommand::Reload;
+use crate::api::input::RejectReason;
+use std::fmt;
+
+impl fmt::Display for StartEvidence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            StartEvidence::Free => f.write_str("no other node runs it"),
+            StartEvidence::NeverGone { unheard } => {
+                write!(
+                    f,
+                    "its service address never expired, and no other host answers for it (no heartbeat from \
+                     {unheard} yet)"
+                )
+            }
+            StartEvidence::Isolated { node } => {
+                write!(f, "{node} runs no group and reaches neither another node nor a witness")
+            }
+            StartEvidence::Left { node } => write!(f, "{node} has stopped its groups and shut down"),
+            StartEvidence::Released { by, because: ReleaseReason::Planned } => {
+                write!(f, "released by {by} for a switchover")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::Leaving } => {
+                write!(f, "released by {by}, which is shutting down")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::NoCarrier } => {
+                write!(f, "released by {by}, which has no carrier on the interface of the service address")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::Unreached } => {
+                write!(f, "released by {by}, which reaches fewer ping nodes")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::CutOff } => {
+                write!(f, "released by {by}, which reaches no neighbour on the service network")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::Led } => {
+                write!(f, "released by {by}, which is no longer the leader")
+            }
+            StartEvidence::Released { by, because: ReleaseReason::Failed } => write!(f, "it failed on {by}"),
+            StartEvidence::TwoNodeRule { silent, wire } => {
+                write!(f, "{silent} is silent on all links")?;
+                match wire {
+                    ArpEvidence::Nothing => Ok(()),
+                    ArpEvidence::Unheeded => {
+                        f.write_str("; the service address still answers, which `#@ probe warn` ignores")
+                    }
+                    ArpEvidence::Silent => f.write_str(", and no host answers for the service address"),
+                }
+            }
+            StartEvidence::PowerCut { dead, cable } => {
+                write!(f, "{dead} has lost power: the signal on {cable} dropped, and it answers no probe")
+            }
+            StartEvidence::Unread { node, why } => {
+                write!(f, "{node} {}, and no host answers for the service address", describe_rejection(*why))
+            }
+            StartEvidence::Vouched { node, why } => {
+                write!(f, "{node} {}, and an operator requested the takeover", describe_rejection(*why))
+            }
+        }
+    }
+}
+
+/// Describes why a peer's heartbeats are rejected. The text follows the peer's name.
+pub(super) fn describe_rejection(why: RejectReason) -> &'static str {
+    match why {
+        RejectReason::Key => "uses a different authentication key",
+        RejectReason::Version => "runs an incompatible version",
+    }
+}
+
+pub(super) fn rejection_advice(why: RejectReason) -> String {
+    match why {
+        RejectReason::Key => {
+            format!("make authkeys the same on both nodes, then run `{Reload}` on the node that you changed")
+        }
+        RejectReason::Version => "install the same version on both nodes".into(),
+    }
+}

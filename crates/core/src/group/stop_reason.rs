@@ -1,0 +1,112 @@
+//! The reasons for stopping a group on this node, and their messages.
+
+use crate::api::cause::StopCause;
+use crate::names::NodeName;
+
+/// The reason why a group leaves this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum StopReason {
+    /// An operator ran `standby`, `takeover` or `move`.
+    Operator,
+    /// The home node has recovered and is stable.
+    Failback,
+    /// The interface of a service address has lost its carrier.
+    NoCarrier,
+    /// This node has reached fewer ping nodes than a peer for long enough.
+    FewerPings { ours: u16, theirs: u16 },
+    /// For long enough, neighbours on the service network have answered the peer but not this node.
+    CutOff,
+    /// This node is no longer the leader. Contains the response of the leader check.
+    NotLeader(String),
+    /// This node is shutting down.
+    Leaving,
+    /// This node stalled until its addresses expired.
+    AddressesExpired,
+    /// This node's quorum lease has expired.
+    NoQuorum,
+    /// The peer holds the write grant for the group's data.
+    Outdated,
+    /// A peer runs the group too, and wins the conflict.
+    Conflict,
+    /// The previously active node is back and keeps the group. The two nodes never served at the same time.
+    FailoverCancelled,
+    /// This node was cut off, and cannot rule out that the peer has taken over.
+    Interrupted,
+    /// The group failed too often on this node. Contains the last error.
+    Failed(String),
+}
+
+impl StopReason {
+    /// Returns whether this is a switchover: services and addresses still work, so clients need not notice the move.
+    pub(crate) fn is_planned(&self) -> bool {
+        matches!(
+            self,
+            StopReason::Operator | StopReason::Failback | StopReason::FewerPings { .. } | StopReason::Leaving
+        )
+    }
+
+    /// Returns whether a peer may already have the service addresses.
+    pub(crate) fn is_loss(&self) -> bool {
+        matches!(
+            self,
+            StopReason::AddressesExpired
+                | StopReason::NoQuorum
+                | StopReason::Outdated
+                | StopReason::Conflict
+                | StopReason::FailoverCancelled
+                | StopReason::Interrupted
+        )
+    }
+
+    pub(crate) fn cause(&self) -> StopCause {
+        match self {
+            StopReason::Operator => StopCause::Operator,
+            StopReason::Failback => StopCause::Failback,
+            StopReason::NoCarrier => StopCause::NoCarrier,
+            StopReason::FewerPings { .. } => StopCause::FewerPings,
+            StopReason::CutOff => StopCause::CutOff,
+            StopReason::NotLeader(_) => StopCause::NotLeader,
+            StopReason::Leaving => StopCause::Shutdown,
+            StopReason::AddressesExpired => StopCause::AddressesExpired,
+            StopReason::NoQuorum => StopCause::NoQuorum,
+            StopReason::Outdated => StopCause::StaleReplica,
+            StopReason::Conflict => StopCause::SplitBrain,
+            StopReason::FailoverCancelled => StopCause::FailoverCancelled,
+            StopReason::Interrupted => StopCause::Interrupted,
+            StopReason::Failed(_) => StopCause::Failed,
+        }
+    }
+
+    pub(crate) fn sentence(&self, target: Option<&NodeName>) -> String {
+        let to = target.map_or_else(String::new, |n| format!("; moving to {n}"));
+        match self {
+            StopReason::Operator => format!("requested by an operator{to}"),
+            StopReason::Failback => format!("auto_failback: its home node has recovered{to}"),
+            StopReason::NoCarrier => format!("no carrier on the interface of its service address{to}"),
+            StopReason::FewerPings { ours, theirs } => {
+                format!("this node reaches {ours} ping node(s), but the peer reaches {theirs}{to}")
+            }
+            StopReason::CutOff => {
+                format!("this node reaches no neighbour on the service network, but the peer does{to}")
+            }
+            StopReason::NotLeader(said) => format!("this node is no longer the leader: {said}{to}"),
+            StopReason::Leaving => format!("this node is shutting down{to}"),
+            StopReason::AddressesExpired => format!("this node stalled until the service address expired{to}"),
+            StopReason::NoQuorum => "this node lost quorum, so another node may take over".to_owned(),
+            StopReason::Outdated => {
+                "the peer was allowed to write without its replica, so the data on this node may be stale".to_owned()
+            }
+            StopReason::Conflict => {
+                format!("split brain resolved: {} keeps the group", target.map_or("the peer", NodeName::as_str))
+            }
+            StopReason::FailoverCancelled => {
+                "the failover is cancelled: the active node is back and still runs the group".to_owned()
+            }
+            StopReason::Interrupted => "this node was cut off, and its peer may have taken over".to_owned(),
+            StopReason::Failed(why) if to.is_empty() => {
+                format!("{why}; stopping the group, although no other node can take over")
+            }
+            StopReason::Failed(why) => format!("{why}{to}"),
+        }
+    }
+}

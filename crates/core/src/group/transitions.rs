@@ -1,0 +1,350 @@
+//! The state transitions of a group. See state.rs for the diagram.
+
+use super::{
+    ActiveGroup, DeferredFailure, GroupRelease, GroupState, GroupStep, LeftoverState, ManagedGroup, MoveOrder,
+    StopReason,
+};
+use crate::api::cause::GroupCause;
+use crate::api::decision::GroupDecision;
+use crate::api::job::{GroupCondition, JobId, JobKind, JobOutcome};
+use crate::api::output::GroupChange;
+use crate::group::safety::SafeToTake;
+use crate::message::beat::ClaimState;
+use crate::names::NodeName;
+use crate::time::Moment;
+use std::time::Duration;
+
+/// The failure of a group that was found partly running during maintenance.
+const IN_PART: &str = "some of its resources are not running";
+
+impl ManagedGroup {
+    fn enter(&mut self, state: GroupState, now: Moment, why: &str) {
+        // A peer's release is valid for one start only. If it is received again, the peer may have taken the group
+        // back.
+        if matches!(self.state, GroupState::Held(_)) && !matches!(state, GroupState::Held(_) | GroupState::Want { .. })
+        {
+            self.epochs.given = Some(self.epochs.known);
+        }
+        self.state = state;
+        (self.explanation.since, self.explanation.why) = (now, why.to_owned());
+        self.explanation.refusal = None;
+        match self.claim_state() {
+            ClaimState::Starting | ClaimState::Stopping => self.explanation.decision = GroupDecision::at(now),
+            ClaimState::Idle if !self.is_ordered_here() => self.order = None,
+            _ => {}
+        }
+    }
+
+    /// Takes the pending release out of the current state.
+    fn take_release(&mut self) -> GroupRelease {
+        match &mut self.state {
+            GroupState::Stopping { gift, .. } | GroupState::Idle(gift) => std::mem::take(gift),
+            _ => GroupRelease::default(),
+        }
+    }
+
+    /// Marks a running group as starting again on this node.
+    fn restart(&mut self, now: Moment, why: &str) {
+        let hold = self.hold_mut().map(std::mem::take).unwrap_or_default();
+        self.enter(GroupState::Held(ActiveGroup { up: false, deferred_failure: None, ..hold }), now, why);
+    }
+
+    /// Enters `Want`, which asks the peers for their consent. Nothing is started yet.
+    pub(crate) fn want(&mut self, of: Option<NodeName>, now: Moment) {
+        let said = self.want_sequence();
+        self.enter(GroupState::Want { of, said }, now, "waiting for the other nodes to agree to a start on this node");
+    }
+
+    /// Withdraws the `Want` claim.
+    pub(crate) fn withdraw(&mut self, now: Moment) {
+        self.enter(GroupState::Idle(GroupRelease::default()), now, "this node is a standby");
+    }
+
+    /// Starts the group in a new epoch, consuming the proof.
+    pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: ActiveGroup, now: Moment) -> GroupStep {
+        debug_assert_eq!(proof.group(), self.settings.id);
+        let (why, with) = (proof.why(), proof.switchover_source().cloned());
+        self.epochs.known = self.epochs.known.max(highest_epoch).saturating_add(1);
+        self.epochs.held = self.epochs.known;
+        self.others.elders.clear();
+        self.order = self.order.take().filter(|order| *order != MoveOrder::Here);
+        self.enter(GroupState::Held(hold), now, &why);
+        let cause = Some(GroupCause::Start(proof.cause()));
+        GroupStep { with, cause, ..GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why) }
+    }
+
+    /// Adopts a group that the previous daemon left running, consuming the proof. With `untouched` (maintenance),
+    /// missing resources are not started.
+    pub(crate) fn keep(
+        &mut self,
+        proof: SafeToTake,
+        highest_epoch: u64,
+        due_home: bool,
+        untouched: bool,
+        now: Moment,
+    ) -> GroupStep {
+        debug_assert_eq!(proof.group(), self.settings.id);
+        let why = format!("kept running during a daemon restart: {}", proof.why());
+        // Adoption is not a new start, so the epoch is not incremented.
+        self.epochs.known = self.epochs.known.max(highest_epoch);
+        let in_part = self.leftover().is_some_and(|leftover| leftover.in_part);
+        let (up, ailing) = (untouched || !in_part, (untouched && in_part).then(|| DeferredFailure::new(IN_PART, now)));
+        self.enter(
+            GroupState::Held(ActiveGroup {
+                up,
+                failback_pending: due_home,
+                deferred_failure: ailing,
+                ..ActiveGroup::default()
+            }),
+            now,
+            &why,
+        );
+        if up {
+            GroupStep::event(GroupChange::Kept, why)
+        } else {
+            GroupStep::job_and_event(JobKind::Start, GroupChange::Kept, why)
+        }
+    }
+
+    /// Stops the group. The target node of an earlier stop is kept.
+    pub(crate) fn stop(&mut self, why: &str, now: Moment) -> GroupStep {
+        let (in_order, gift) = (self.has_addresses(), self.take_release());
+        self.enter(GroupState::Stopping { gift, in_order }, now, why);
+        GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why)
+    }
+
+    /// Undoes a start that the guard has vetoed: returns to `Want`, or to `Stopping` if a stop is in progress.
+    pub(crate) fn hold_back(&mut self, why: &str, now: Moment) {
+        let stopping = self.job.is_some_and(|(_, kind)| matches!(kind, JobKind::Stop | JobKind::Yield));
+        self.epochs.known = self.epochs.known.saturating_sub(1);
+        let stop = GroupState::Stopping { gift: GroupRelease::default(), in_order: false };
+        self.enter(if stopping { stop } else { GroupState::Want { of: None, said: None } }, now, why);
+        self.explanation.refusal = Some(why.to_owned());
+    }
+
+    /// Revokes an obsolete release that was caused by carrier loss.
+    pub(crate) fn revoke_release(&mut self) {
+        self.take_release();
+    }
+
+    /// Stops the group and releases it to the node `to`.
+    pub(crate) fn release(&mut self, reason: &StopReason, to: Option<NodeName>, now: Moment) -> GroupStep {
+        let why = reason.sentence(to.as_ref());
+        let cause = Some(GroupCause::Stop { cause: reason.cause(), to: to.clone() });
+        let with = if reason.is_planned() { to.clone() } else { None };
+        self.epochs.given = Some(self.epochs.known);
+        self.order = self.order.take().filter(|order| *order == MoveOrder::Here);
+        // Name no target if the peer may already run the group: that release could contradict a later one in the same
+        // epoch.
+        let gift = GroupRelease { to: to.filter(|_| !reason.is_loss()), no_carrier: *reason == StopReason::NoCarrier };
+        let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
+        let was_cut_off = matches!(reason, StopReason::NoCarrier | StopReason::NoQuorum | StopReason::Interrupted);
+        self.epochs.interrupted = was_cut_off.then_some(self.epochs.known);
+        self.others.owed_home = self.hold().is_some_and(|hold| hold.failback_pending);
+        self.enter(GroupState::Stopping { gift, in_order }, now, &why);
+        GroupStep { with, cause, ..GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why) }
+    }
+
+    /// Handles a failed resource: restarts the group on this node, or releases it to `successor`.
+    pub(crate) fn fail(&mut self, why: &str, successor: Option<NodeName>, now: Moment) -> GroupStep {
+        let retries = self.settings.retries;
+        let (count, again) = self.failures.note(&retries, self.explanation.since, now);
+        // The failed service may be a warm one. It must not count as ready if the group moves before the restart.
+        self.warm.forget();
+        let window = format_duration(retries.within);
+        if again {
+            let why = format!("{why}; restart {count} of {} within {window}", retries.count);
+            self.restart(now, &why);
+            return GroupStep::job_and_event(JobKind::Start, GroupChange::Restarting, why);
+        }
+        let often = if count > 1 { format!(" ({count} failures on this node within {window})") } else { String::new() };
+        let why = format!("{why}{often}");
+        if successor.is_none() && self.failures.next_try() <= now {
+            let why = format!("{why}; no other node can take over, so it is restarted on this node");
+            self.restart(now, &why);
+            return GroupStep::job_and_event(JobKind::Start, GroupChange::Restarting, why);
+        }
+        self.failures.give_up(&retries, &why, now);
+        self.release(&StopReason::Failed(why), successor, now)
+    }
+
+    /// Gives the group up without a restart, because a start that seemed to succeed has not.
+    pub(crate) fn fail_start_late(&mut self, why: &str, successor: NodeName, now: Moment) -> GroupStep {
+        self.warm.forget();
+        self.failures.give_up(&self.settings.retries, why, now);
+        self.release(&StopReason::Failed(why.to_owned()), Some(successor), now)
+    }
+
+    /// Records and reports a failure during maintenance. Recovery waits until the maintenance ends.
+    pub(crate) fn leave_failed(&mut self, why: &str, now: Moment) -> GroupStep {
+        match &mut self.state {
+            GroupState::Held(hold) => hold.deferred_failure = Some(DeferredFailure::new(why, now)),
+            GroupState::Found(leftover) => leftover.in_part = true,
+            _ => {}
+        }
+        // The failed service may be a warm one. It must not count as ready if the group is stopped later.
+        self.warm.forget();
+        let why = format!("{why}; not restarted during maintenance");
+        self.explanation.why.clone_from(&why);
+        GroupStep::event(GroupChange::LeftFailed, why)
+    }
+
+    /// Lifts the ban that a failure has put on this node.
+    pub(crate) fn try_again(&mut self, why: &str) -> GroupStep {
+        self.failures.failed = None;
+        self.explanation.refusal = None;
+        GroupStep::event(GroupChange::Retried, why)
+    }
+
+    /// Clears all failures for `systole cleanup`, and returns their number.
+    pub(crate) fn forget_failures(&mut self) -> usize {
+        let failed = std::mem::take(&mut self.failures).failed.is_some();
+        if failed && matches!(self.state, GroupState::Idle(_)) {
+            self.explanation.why = "the group's failure on this node was cleared".into();
+        }
+        usize::from(failed) + self.others.crashes.forget()
+    }
+
+    /// Tries a failed stop again.
+    pub(crate) fn retry_stop(&mut self, why: &str, now: Moment) -> GroupStep {
+        GroupStep { job: Some(JobKind::Stop), ..self.stop(why, now) }
+    }
+
+    /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `untouched`
+    /// means that maintenance is still on.
+    pub(crate) fn on_inspected(&mut self, condition: GroupCondition, untouched: bool, now: Moment) -> GroupStep {
+        let looked = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
+        match (&self.state, condition) {
+            // Without a valid address lifetime the group cannot be adopted. Stop it once the maintenance ends.
+            (GroupState::Uninspected | GroupState::Found(_), GroupCondition::Running | GroupCondition::Partial)
+                if untouched =>
+            {
+                self.mark_leftover(now, true);
+                return GroupStep::default();
+            }
+            (GroupState::Held(_), _) => {
+                let runs = matches!(condition, GroupCondition::Running | GroupCondition::Lasts { .. });
+                let was_ailing = self.hold_mut().and_then(|hold| hold.deferred_failure.take());
+                if runs && was_ailing.is_some() {
+                    self.explanation.why = "the group is running again; it was started outside Systole".into();
+                }
+                if untouched {
+                    let still = was_ailing.map_or_else(|| IN_PART.to_owned(), |ailing| ailing.why);
+                    if let Some(hold) = self.hold_mut() {
+                        // Do not repeat an interrupted start during maintenance. The inspection at its end finds what
+                        // is missing.
+                        (hold.up, hold.deferred_failure) = (true, (!runs).then(|| DeferredFailure::new(&still, now)));
+                    }
+                    return GroupStep::default();
+                }
+            }
+            _ => {}
+        }
+        match (&self.state, condition) {
+            (
+                GroupState::Uninspected | GroupState::Found(_),
+                GroupCondition::Lasts { for_s } | GroupCondition::LastsInPart { for_s },
+            ) => {
+                self.mark_leftover(
+                    now + Duration::from_secs(for_s.into()),
+                    matches!(condition, GroupCondition::LastsInPart { .. }),
+                );
+                return GroupStep::default();
+            }
+            (
+                GroupState::Held(ActiveGroup { up: true, .. }),
+                GroupCondition::Running | GroupCondition::Lasts { .. },
+            )
+            | (GroupState::Idle(_) | GroupState::Want { .. }, GroupCondition::Stopped) => return GroupStep::default(),
+            (GroupState::Held(_), _) => {
+                let when = if looked { "at the end of the maintenance" } else { "after the hands process restarted" };
+                let why = &format!("some of its resources were not running {when}");
+                self.restart(now, why);
+                return GroupStep::job_and_event(JobKind::Start, GroupChange::Acquiring, why);
+            }
+            (_, GroupCondition::Stopped) => {
+                let gift = self.take_release();
+                self.enter(GroupState::Idle(gift), now, "not running on this node");
+                return GroupStep::default();
+            }
+            _ => {}
+        }
+        let why = match self.state {
+            GroupState::Uninspected => "the group's resources were left over from before the daemon started".into(),
+            // Resume the stop that the previous hands process began, and keep its reason.
+            GroupState::Found(_) | GroupState::Stopping { .. } => std::mem::take(&mut self.explanation.why),
+            GroupState::Blocked => "retrying the failed stop after the daemon's worker process restarted".into(),
+            _ => "found running on this standby after the daemon's worker process restarted".to_owned(),
+        };
+        self.stop(&why, now)
+    }
+
+    /// Marks the group as left running by the previous daemon, with addresses that expire at `until`.
+    fn mark_leftover(&mut self, until: Moment, in_part: bool) {
+        let said = self.leftover().and_then(|before| before.said);
+        self.state = GroupState::Found(LeftoverState { until, said, in_part });
+        self.explanation.why =
+            "already running when the daemon started; checking whether another node has taken over".into();
+    }
+
+    /// Handles the end of a job. The result of a superseded job is ignored. For `untouched`, see [`ManagedGroup::on_inspected`].
+    pub(crate) fn done(
+        &mut self,
+        id: JobId,
+        outcome: JobOutcome,
+        successor: Option<NodeName>,
+        untouched: bool,
+        now: Moment,
+    ) -> GroupStep {
+        let Some((_, kind)) = self.job.filter(|(ours, _)| *ours == id) else { return GroupStep::default() };
+        if let JobOutcome::Found(condition) = outcome
+            && kind == JobKind::Inspect
+        {
+            return self.on_inspected(condition, untouched, now);
+        }
+        self.job = None;
+        if self.settings.warm
+            && let Some(step) = self.warm_job_done(kind, &outcome, now)
+        {
+            return step;
+        }
+        match (kind, outcome) {
+            (_, JobOutcome::Stuck { why }) | (JobKind::Stop | JobKind::Yield, JobOutcome::Failed { why }) => {
+                self.enter(GroupState::Blocked, now, &why);
+                GroupStep::event(GroupChange::Blocked, why)
+            }
+            (JobKind::Start, JobOutcome::Done) => {
+                let why = std::mem::take(&mut self.explanation.why);
+                let hold = self.hold_mut().map(std::mem::take).unwrap_or_default();
+                self.enter(GroupState::Held(ActiveGroup { up: true, ..hold }), now, &why);
+                GroupStep::event(GroupChange::Acquired, why)
+            }
+            (JobKind::Start, JobOutcome::Failed { why }) => {
+                self.failures.note(&self.settings.retries, self.explanation.since, now);
+                self.failures.give_up(&self.settings.retries, &why, now);
+                let gift = GroupRelease { to: successor, no_carrier: false };
+                self.enter(GroupState::Idle(gift), now, &format!("could not be started here: {why}"));
+                GroupStep::event(GroupChange::Failed, why)
+            }
+            (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => {
+                let why = std::mem::take(&mut self.explanation.why);
+                let gift = self.take_release();
+                self.enter(GroupState::Idle(gift), now, &why);
+                GroupStep::event(GroupChange::Released, why)
+            }
+            // The state of the resources is unknown, so stopping them is the only safe action.
+            (JobKind::Start | JobKind::Stop | JobKind::Yield, JobOutcome::Cancelled | JobOutcome::Found(_)) => {
+                self.stop("the group's state is unknown because a start or stop was cancelled", now)
+            }
+            (JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce, _) => GroupStep::default(),
+        }
+    }
+}
+
+/// Formats a duration in whole minutes or seconds.
+pub(crate) fn format_duration(of: Duration) -> String {
+    match of.as_secs() {
+        s if s >= 60 && s % 60 == 0 => format!("{} min", s / 60),
+        s => format!("{s} s"),
+    }
+}

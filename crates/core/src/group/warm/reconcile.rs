@@ -1,0 +1,61 @@
+//! Decides when a standby starts and stops the warm services of a group.
+
+use crate::api::job::JobKind;
+use crate::api::job::WarmState;
+use crate::cluster::Cluster;
+use crate::group::ManagedGroup;
+use crate::message::beat::{ClaimState, Fitness};
+use crate::names::NodeName;
+use crate::status::WarmStatus;
+
+impl Cluster {
+    /// Starts or stops the warm services on a standby. On the active node, the start of the group includes them.
+    pub(crate) fn reconcile_warm(&mut self, index: usize) {
+        let group = &self.groups[index];
+        // A blocked group must not keep a shutdown from stopping the warm services.
+        let aside = group.is_free() || self.incarnation.is_leaving() && group.claim_state() == ClaimState::Blocked;
+        if !group.settings.warm || !aside || !self.incarnation.hands.up || self.is_maintained(group.settings.id) {
+            return;
+        }
+        let listed = group.settings.rank(&self.settings.me).is_some();
+        let wanted = listed && !self.incarnation.is_leaving() && group.failures.failed.is_none();
+        let busy = group.job.map(|(_, kind)| kind);
+        let step = match (group.warm.state, busy) {
+            _ if self.is_started_whole(index) => return,
+            (WarmState::Unknown | WarmState::Cold | WarmState::Stuck, None) if wanted => self.groups[index].warm_up(),
+            (WarmState::Unknown | WarmState::Warm, None) if !wanted => self.groups[index].cool_down(),
+            // Stop without waiting for the slow start to finish.
+            (WarmState::Warming, Some(JobKind::Warm)) if !wanted => self.groups[index].cool_down(),
+            _ => return,
+        };
+        self.apply_step(index, step);
+    }
+
+    /// Returns whether to skip the warm start and start the whole group, address first.
+    ///
+    /// Warm services that bind to the service address cannot start without it. After such a failure, this avoids a
+    /// deadlock if no peer runs the group, or if an operator orders it here.
+    pub(crate) fn is_started_whole(&self, index: usize) -> bool {
+        let group = &self.groups[index];
+        let failed_alone = group.warm.alone.is_some() && group.warm.state == WarmState::Cold;
+        failed_alone && !self.incarnation.is_leaving() && (group.is_ordered_here() || !self.is_served_elsewhere(index))
+    }
+
+    /// Returns whether the warm services are stopped, or have failed to stop.
+    pub(crate) fn is_cold(group: &ManagedGroup) -> bool {
+        !group.settings.warm || matches!(group.warm.state, WarmState::Cold | WarmState::Stuck)
+    }
+
+    /// Returns the state of the warm services on each node, for `status`.
+    pub(crate) fn warm_status(&self, index: usize) -> Option<WarmStatus> {
+        let group = self.groups.get(index).filter(|g| g.settings.warm)?;
+        let id = group.settings.id;
+        let ready = |name: &NodeName| {
+            let peer = self.peers.get(name).filter(|p| p.is_alive())?;
+            let claim = peer.claim(id)?;
+            Some((name.clone(), claim.state.runs() || claim.fitness == Fitness::Fit))
+        };
+        let others = group.settings.nodes.iter().filter_map(ready).collect();
+        Some(WarmStatus { here: group.warm.state, others })
+    }
+}

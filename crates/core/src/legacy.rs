@@ -1,0 +1,223 @@
+//! The state machine of the resource protocol used with a legacy peer (Linux-HA Heartbeat).
+//!
+//! Heartbeat moves groups in two sets, called halves here: the groups whose home is this node, and all others. See
+//! legacy/protocol.rs for how this state drives the groups.
+
+mod halves;
+mod ipfail;
+pub(crate) mod operator;
+mod per_group;
+mod protocol;
+mod receive;
+mod standby;
+
+pub(crate) use halves::ResourceHalves;
+#[cfg(test)]
+use standby::HandoverRefusal;
+pub(crate) use standby::{HandoverStep, LegacyHandover};
+
+use crate::message::{LegacyGroupSet, MessageBody};
+use crate::names::{Generation, GroupId, Sequence};
+use crate::time::Moment;
+use crate::time::clock::CoreClock;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
+pub(crate) const LEGACY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many times `starting` is repeated while the peer holds this node's home groups.
+const STARTING_REPEATS: u8 = 3;
+
+/// This node's progress in joining a legacy peer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum JoinPhase {
+    /// No resource message has been sent yet.
+    #[default]
+    Joining,
+    /// `starting` has been sent, and the peer has not yet reported what it holds.
+    Starting { since: Moment },
+    /// The peer has reported what it holds.
+    Received { since: Moment },
+    /// This node has taken its home groups, or found that the peer holds them.
+    Stable,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct LegacyState {
+    phase: JoinPhase,
+    /// The groups that the peer reports holding.
+    claimed: ResourceHalves,
+    /// Whether the peer reports that its resources are stable.
+    stable: bool,
+    /// Whether the peer is releasing everything to shut down.
+    leaving: bool,
+    handover: LegacyHandover,
+    /// The groups that the protocol assigns to this node.
+    #[serde(rename = "right")]
+    assigned: ResourceHalves,
+    /// The subset of `right` that the peer handed over.
+    received: ResourceHalves,
+    /// Whether this node took the peer's home groups in a failover, so that a failback is due.
+    due: bool,
+    /// Whether the peer has our home groups because this node could not run them. They are requested back once it can.
+    lent: bool,
+    /// Since when this node could run all its home groups. Used only while `lent` is set.
+    own_fit_since: Option<Moment>,
+    /// The earliest time of the next automatic handover, which rate-limits unanswered requests.
+    pause_until: Option<Moment>,
+    /// The number of consecutive standby requests that went unanswered.
+    unanswered: u32,
+    /// When an `hb_takeover` request was sent that is still unanswered.
+    requested: Option<Moment>,
+    /// The remaining repeats of `starting`, and the time of the next. Heartbeat ignores a `starting` that arrives
+    /// during its takeover, and would then never fail back.
+    introduce: Option<(u8, Moment)>,
+    /// Since when we are known to reach fewer ping nodes than the peer.
+    poor_since: Option<Moment>,
+    /// Whether the shutdown has been announced to the peer.
+    farewell_said: bool,
+    /// The state of each group under `auto_failback legacy`.
+    single: BTreeMap<GroupId, LegacyGroupState>,
+    was_gone: bool,
+    healing_until: Option<Moment>,
+    /// The incarnation of the peer that this state refers to.
+    life: Option<Generation>,
+    /// The sequence number of the latest resource report, so that a retransmitted older one is ignored.
+    newest_report: Sequence,
+}
+
+/// The state of one group under `auto_failback legacy`, where groups are requested individually.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LegacyGroupState {
+    /// This node has requested the group and awaits the reply.
+    Asked { at: Moment },
+    /// This node may run the group.
+    Granted,
+    /// The peer has requested the group. The reply is sent once it has stopped here.
+    Wanted { we_own: bool },
+}
+
+impl LegacyState {
+    /// The initial state. `right` is what this node already holds, as when the peer was switched from Systole to
+    /// Heartbeat.
+    pub(crate) fn joining(right: ResourceHalves) -> LegacyState {
+        let phase = if right.is_empty() { JoinPhase::Joining } else { JoinPhase::Stable };
+        LegacyState { phase, assigned: right, due: right.theirs, ..LegacyState::default() }
+    }
+
+    /// Assigns all groups to this node and cancels any handover, because the peer is dead or has shut down.
+    pub(crate) fn on_peer_gone(&mut self) {
+        *self = LegacyState { due: true, life: self.life, was_gone: true, ..LegacyState::joining(ResourceHalves::ALL) };
+    }
+
+    /// Records the peer's current incarnation.
+    ///
+    /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
+    /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept
+    /// answering ARP probes). `taken` contains the halves that this node took or that are empty.
+    pub(crate) fn observe_incarnation(&mut self, life: Option<Generation>, heal: Moment, taken: ResourceHalves) {
+        if self.life.is_some() && self.life != life {
+            *self = LegacyState { due: self.due, lent: self.lent, ..LegacyState::joining(self.assigned) };
+        } else if self.was_gone && life.is_some() && self.life == life {
+            self.healing_until = Some(heal);
+            // A peer that never declared us dead releases nothing. Send `starting` to learn what it holds.
+            self.introduce = Some((STARTING_REPEATS, heal));
+            self.assigned = self.assigned.and(taken);
+            self.claimed = ResourceHalves::ALL.minus(taken);
+        }
+        self.was_gone = false;
+        self.life = life;
+    }
+
+    /// Whether the grace period after a partition is running. Heartbeat then releases everything and restarts by
+    /// itself, so its reports are not acted on.
+    pub(crate) fn is_healing(&self, clock: &CoreClock) -> bool {
+        self.healing_until.is_some_and(|at| !clock.due(at))
+    }
+
+    /// Whether both nodes are stable, with no handover or shutdown in progress.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.phase == JoinPhase::Stable && self.stable && !self.leaving && self.handover == LegacyHandover::None
+    }
+
+    /// Returns true once if the grace period after a partition ends without a restart of the peer, which means that it
+    /// never declared us dead.
+    pub(crate) fn had_not_missed_us(&mut self, clock: &CoreClock) -> bool {
+        self.healing_until.take_if(|at| clock.due(*at)).is_some()
+    }
+
+    /// Builds the `resource` message. `held` is the set of assigned groups that run here or are about to.
+    pub(crate) fn report(&self, held: ResourceHalves, info: Option<&str>) -> MessageBody {
+        let stable = self.phase == JoinPhase::Stable && !self.handover.unsettles() && info != Some("shutdown");
+        MessageBody::Resource {
+            hold: held.to_own_view(),
+            full: true,
+            stable: Some(stable),
+            info: info.map(str::to_owned),
+        }
+    }
+
+    /// Applies the peer's `resource` message. Returns true if the peer has just become stable and expects our report.
+    pub(crate) fn apply_report(&mut self, at: Sequence, report: &ResourceReport, now: Moment) -> bool {
+        if at <= self.newest_report {
+            return false;
+        }
+        self.newest_report = at;
+        let said = ResourceHalves::from_peer_view(report.hold);
+        self.claimed = if report.full || said.is_empty() { said } else { self.claimed.or(said) };
+        self.leaving |= report.leaving;
+        if matches!(self.phase, JoinPhase::Starting { .. }) {
+            self.phase = JoinPhase::Received { since: now };
+        }
+        let before = self.stable;
+        self.stable = report.stable.unwrap_or(self.stable) && !self.leaving;
+        self.stable && !before
+    }
+
+    /// The groups that the peer has taken although this node holds them. Such a peer considers us dead and will not
+    /// release them, and clients follow the node that announced the addresses last.
+    pub(crate) fn taken_from_us(&self, clock: &CoreClock) -> ResourceHalves {
+        let under_way = !matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. });
+        if !under_way && !self.is_healing(clock) { self.claimed.and(self.assigned) } else { ResourceHalves::NONE }
+    }
+
+    /// Finishes joining, and takes our home groups unless the peer claims them.
+    pub(crate) fn finish_joining(&mut self, now: Moment) {
+        self.phase = JoinPhase::Stable;
+        if self.claimed.ours {
+            self.introduce = Some((STARTING_REPEATS, now + LEGACY_TIMEOUT));
+        } else {
+            self.assigned.ours = true;
+        }
+    }
+
+    /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
+    pub(crate) fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
+        let Some((left, at)) = self.introduce else { return false };
+        let known = self.leaving || self.stable && !self.claimed.ours;
+        if known || self.handover != LegacyHandover::None || left == 0 {
+            self.introduce = None;
+            return false;
+        }
+        if !clock.due(at) {
+            return false;
+        }
+        self.introduce = Some((left - 1, clock.now + LEGACY_TIMEOUT));
+        self.stable = false;
+        true
+    }
+}
+
+/// The relevant fields of a `resource` message.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ResourceReport {
+    pub(crate) hold: LegacyGroupSet,
+    pub(crate) full: bool,
+    pub(crate) stable: Option<bool>,
+    /// Whether the message has `info=shutdown`.
+    pub(crate) leaving: bool,
+}
+
+#[cfg(test)]
+mod tests;

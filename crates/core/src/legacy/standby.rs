@@ -1,0 +1,220 @@
+//! Both sides of Heartbeat's standby handshake: `me` offers groups, `other` accepts them, and `done` confirms the
+//! release or start.
+
+use super::{LEGACY_TIMEOUT, LegacyState, ResourceHalves};
+use crate::message::MessageBody;
+use crate::time::Moment;
+use crate::time::clock::CoreClock;
+use crate::util::backoff::backoff_delay;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::time::Duration;
+
+/// Heartbeat's timeout for the resource scripts during a standby.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The deadline for accepting an offer. Heartbeat may read the answer a keepalive late, and cancels the offer after
+/// [`LEGACY_TIMEOUT`].
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The progress of a handover. `halves` is the set of groups being moved.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum LegacyHandover {
+    #[default]
+    None,
+    /// The peer sent `me`. This node accepts as soon as it can run one of the groups.
+    Offered { halves: ResourceHalves, at: Moment },
+    /// This node sent `me` and waits for `other`.
+    Asked { halves: ResourceHalves, at: Moment },
+    /// The peer sent `other`, and this node is stopping the groups.
+    Giving { halves: ResourceHalves },
+    /// This node sent `done`, and the peer is starting the groups.
+    Given { halves: ResourceHalves, at: Moment },
+    /// This node accepted with `other`, and the peer is stopping the groups.
+    Taking { halves: ResourceHalves, at: Moment },
+    /// The peer sent `done`, and this node is starting the groups.
+    Acquiring { halves: ResourceHalves },
+}
+
+impl LegacyHandover {
+    /// Whether this node must report itself as unstable, because it is releasing groups.
+    pub(super) fn unsettles(self) -> bool {
+        matches!(self, LegacyHandover::Giving { .. })
+    }
+
+    fn deadline(self) -> Option<Moment> {
+        match self {
+            LegacyHandover::Asked { at, .. } | LegacyHandover::Offered { at, .. } => Some(at + LEGACY_TIMEOUT),
+            LegacyHandover::Given { at, .. } | LegacyHandover::Taking { at, .. } => Some(at + SCRIPT_TIMEOUT),
+            LegacyHandover::None | LegacyHandover::Giving { .. } | LegacyHandover::Acquiring { .. } => None,
+        }
+    }
+}
+
+/// Why a handover cannot begin now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HandoverRefusal {
+    PeerInFlux,
+    WeInFlux,
+    UnderWay,
+    PeerLeaving,
+    PeerUnknown,
+    LegacyFailback,
+    StopFailed,
+}
+
+impl fmt::Display for HandoverRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            HandoverRefusal::PeerInFlux => "the peer's resources are still in transition; try again shortly",
+            HandoverRefusal::WeInFlux => "this node is still joining the cluster; try again shortly",
+            HandoverRefusal::UnderWay => "another switchover is in progress; try again when it has finished",
+            HandoverRefusal::PeerLeaving => "the peer is shutting down",
+            HandoverRefusal::PeerUnknown => "no heartbeat has been received from the peer yet",
+            HandoverRefusal::LegacyFailback => {
+                "`auto_failback legacy` does not support switchovers; set `auto_failback on` or `off` on both nodes"
+            }
+            HandoverRefusal::StopFailed => {
+                "a service failed to stop on this node, and the Heartbeat peer would start a second instance; \
+                 stop it by hand first"
+            }
+        })
+    }
+}
+
+impl LegacyState {
+    /// Checks that a handover may begin.
+    ///
+    /// # Errors
+    /// Fails if a handover is in progress or either node is not stable.
+    pub(crate) fn guard(&self, clock: &CoreClock) -> Result<(), HandoverRefusal> {
+        if self.handover == LegacyHandover::None { self.both_settled(clock) } else { Err(HandoverRefusal::UnderWay) }
+    }
+
+    fn both_settled(&self, clock: &CoreClock) -> Result<(), HandoverRefusal> {
+        if self.leaving {
+            Err(HandoverRefusal::PeerLeaving)
+        } else if self.phase != super::JoinPhase::Stable {
+            Err(HandoverRefusal::WeInFlux)
+        } else if !self.stable || self.is_healing(clock) {
+            Err(HandoverRefusal::PeerInFlux)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Starts a handover to the peer, and returns the `me` message to send.
+    ///
+    /// # Errors
+    /// As [`LegacyState::guard`].
+    pub(crate) fn offer(&mut self, halves: ResourceHalves, clock: &CoreClock) -> Result<MessageBody, HandoverRefusal> {
+        self.guard(clock)?;
+        self.handover = LegacyHandover::Asked { halves, at: clock.now };
+        // Back off exponentially while offers go unanswered, from ten seconds to ten minutes.
+        self.pause_until = Some(clock.now + backoff_delay(LEGACY_TIMEOUT, self.unanswered.saturating_add(1)));
+        Ok(ask(halves.to_own_view(), "me"))
+    }
+
+    /// Records the peer's offer (`me`). Heartbeat offers only once and ignores requests until the offer times out, so
+    /// it is kept here equally long.
+    pub(crate) fn offered(&mut self, halves: ResourceHalves, now: Moment) {
+        self.lent |= halves.ours && !self.assigned.ours;
+        if matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. }) {
+            self.handover = LegacyHandover::Offered { halves, at: now };
+        }
+    }
+
+    /// Accepts the pending offer and returns the `other` message, unless it is too late or a node is not stable.
+    pub(crate) fn accept(&mut self, clock: &CoreClock) -> Option<MessageBody> {
+        let LegacyHandover::Offered { halves, at } = self.handover else { return None };
+        if clock.due(at + ACCEPT_TIMEOUT) || self.both_settled(clock).is_err() {
+            return None;
+        }
+        self.requested = None;
+        self.handover = LegacyHandover::Taking { halves, at: clock.now };
+        Some(ask(halves.to_peer_view(), "other"))
+    }
+
+    /// Handles the peer's acceptance (`other`). Returns the groups to release.
+    pub(crate) fn accepted(&mut self) -> Option<ResourceHalves> {
+        let LegacyHandover::Asked { halves, .. } = self.handover else { return None };
+        self.handover = LegacyHandover::Giving { halves };
+        self.assigned = self.assigned.minus(halves);
+        self.received = self.received.minus(halves);
+        if halves.theirs {
+            self.due = false;
+        }
+        Some(halves)
+    }
+
+    /// Cancels a handover and keeps the groups. The peer times out and continues unchanged.
+    pub(crate) fn cancel_handover(&mut self, halves: ResourceHalves) {
+        (self.handover, self.assigned) = (LegacyHandover::None, self.assigned.or(halves));
+        self.lent &= !halves.ours;
+    }
+
+    /// Records that the offered groups have stopped here, and returns the `done` message to send.
+    pub(crate) fn released(&mut self, now: Moment) -> Option<MessageBody> {
+        let LegacyHandover::Giving { halves } = self.handover else { return None };
+        self.handover = LegacyHandover::Given { halves, at: now };
+        Some(ask(halves.to_own_view(), "done"))
+    }
+
+    /// Handles `done` from the peer, which has finished either releasing or acquiring the groups.
+    pub(crate) fn done(&mut self) -> Option<HandoverStep> {
+        match self.handover {
+            LegacyHandover::Taking { halves, .. } => {
+                self.handover = LegacyHandover::Acquiring { halves };
+                self.claimed = self.claimed.minus(halves);
+                self.assigned = self.assigned.or(halves);
+                self.received = self.received.or(halves);
+                if halves.theirs {
+                    self.due = false;
+                }
+                if halves.ours {
+                    self.lent = false;
+                }
+                Some(HandoverStep::Acquire(halves))
+            }
+            LegacyHandover::Given { halves, .. } => {
+                self.handover = LegacyHandover::None;
+                self.claimed = self.claimed.or(halves);
+                self.pause_until = None;
+                self.unanswered = 0;
+                Some(HandoverStep::Completed(halves))
+            }
+            _ => None,
+        }
+    }
+
+    /// Records that the groups from the peer have started here, and returns the `done` message to send.
+    pub(crate) fn acquired(&mut self) -> Option<MessageBody> {
+        let LegacyHandover::Acquiring { halves } = self.handover else { return None };
+        self.handover = LegacyHandover::None;
+        Some(ask(halves.to_peer_view(), "done"))
+    }
+
+    /// Cancels a handover that has timed out. Returns its groups if it was our own unanswered offer.
+    pub(crate) fn expired(&mut self, clock: &CoreClock) -> Option<ResourceHalves> {
+        if self.handover.deadline().is_none_or(|at| !clock.due(at)) {
+            return None;
+        }
+        let asked = match self.handover {
+            LegacyHandover::Asked { halves, .. } => Some(halves),
+            _ => None,
+        };
+        self.unanswered += u32::from(asked.is_some());
+        self.handover = LegacyHandover::None;
+        asked
+    }
+}
+
+/// The next step after the peer has sent `done`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HandoverStep {
+    Acquire(ResourceHalves),
+    Completed(ResourceHalves),
+}
+
+fn ask(hold: crate::message::LegacyGroupSet, info: &str) -> MessageBody {
+    MessageBody::AskResources { hold, info: info.to_owned() }
+}

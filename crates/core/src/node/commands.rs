@@ -1,0 +1,321 @@
+//! Accepts or refuses operator commands. See progress.rs for the response when a move completes.
+
+pub(crate) mod refusals;
+
+use crate::api::input::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
+use crate::api::output::{Event, Output};
+use crate::cluster::Cluster;
+use crate::group::MoveOrder;
+use crate::group::placement;
+use crate::legacy::operator as heartbeat;
+use crate::message::beat::ClaimState;
+use crate::names::NodeName;
+use crate::node::LifecycleStage;
+use crate::node::maintenance::commands as maintenance;
+use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, PendingMove};
+use crate::node::{report, restart};
+use crate::peer::{Peer, PeerPresence};
+use crate::replica::GrantOverride;
+use crate::time::Moment;
+
+/// Maximum number of move requests in progress. Further ones are refused.
+const PENDING_MAX: usize = 64;
+
+impl Cluster {
+    pub(crate) fn on_request(&mut self, id: RequestId, ask: ClusterRequest) {
+        if let Some(refused) = self.refuses_to_move(&ask) {
+            return self.outbox.push(Output::Answer { id, answer: refused });
+        }
+        let answer = match ask {
+            ClusterRequest::Status => Some(ClusterResponse::Status(Box::new(report::status(self)))),
+            ClusterRequest::Shutdown => {
+                if !self.incarnation.is_leaving() {
+                    (self.incarnation.stage, self.incarnation.leaves_since) = (LifecycleStage::Leaving, self.clock.now);
+                    self.emit(Event::ShutdownBegun);
+                }
+                Some(ClusterResponse::Done { said: "shutting down; the groups are released first".into() })
+            }
+            ClusterRequest::Restart { within_ms } => restart::begin(self, id, within_ms),
+            ClusterRequest::Maintain { groups, for_ms, why } => maintenance::begin(self, id, &groups, for_ms, why),
+            ClusterRequest::EndMaintenance => Some(maintenance::end(self)),
+            ClusterRequest::Cleanup { group } => Some(cleanup(self, group.as_deref())),
+            ClusterRequest::Standby { which } => {
+                let held = matching(self, which, |c, i| c.groups[i].claim_state().is_held());
+                match self.legacy_peer() {
+                    Some(_) if !held.is_empty() => give_to_legacy_peer(self, id, which, &held),
+                    _ => order_away(self, id, &held, None),
+                }
+            }
+            ClusterRequest::Takeover { which } => self.take_over(id, which),
+            ClusterRequest::TakeoverNow => self.take_over_now(id, GrantOverride::Off),
+            ClusterRequest::AcceptLoss => self.take_over_now(id, GrantOverride::Loss),
+            ClusterRequest::Outdate { group } => self.on_outdate_request(id, &group),
+            ClusterRequest::Move { group, node } => order_move(self, id, &group, node),
+        };
+        if let Some(answer) = answer {
+            self.outbox.push(Output::Answer { id, answer });
+        }
+    }
+
+    fn take_over_now(&mut self, id: RequestId, leave: GrantOverride) -> Option<ClusterResponse> {
+        self.set_grant_override(Some(leave));
+        let answer = self.take_over(id, GroupSelection::All);
+        // Mark peers as powered off only if the command was accepted, so that a refused command has no later effect.
+        if answer.is_none() {
+            self.peers.values_mut().for_each(|peer| peer.known_off = peer.presence == PeerPresence::NeverHeard);
+        }
+        if matches!(answer, Some(ClusterResponse::Refused { .. })) {
+            self.set_grant_override(None);
+        } else {
+            self.override_quorum();
+            self.assume_peers_fenced();
+        }
+        answer
+    }
+
+    fn take_over(&mut self, id: RequestId, which: GroupSelection) -> Option<ClusterResponse> {
+        matching(self, which, |_, _| true).into_iter().for_each(|index| self.pin_group(index));
+        let mut absent = matching(self, which, |c, i| !c.groups[i].claim_state().runs());
+        // Skip groups that failed to stop here, unless no other group is selected: then the response reports them.
+        let stuck = |i: &usize| self.groups[*i].claim_state() == ClaimState::Blocked;
+        if !absent.iter().all(stuck) {
+            absent.retain(|i| !stuck(i));
+        }
+        // A legacy peer cannot hand over a group that is still stopping or blocked on this node.
+        let elsewhere = absent.iter().any(|i| !self.groups[*i].claim_state().is_held());
+        match self.legacy_peer() {
+            Some(_) if elsewhere => take_from_legacy_peer(self, id, which, &absent),
+            _ => order_here(self, id, &absent),
+        }
+    }
+
+    /// Pins a group that an operator requests on the node where it already runs: cancels its failback, and accepts a
+    /// peer's lead in ping nodes.
+    fn pin_group(&mut self, index: usize) {
+        let home_lives = placement::is_home_alive(&self.groups[index], self);
+        if let Some(hold) = self.groups[index].hold_mut() {
+            hold.failback_pending &= !home_lives;
+            self.accept_reach(index);
+        }
+    }
+
+    /// Lifts the ban after a failure, because an operator requests the group on this node.
+    fn retry_for_operator(&mut self, index: usize) {
+        if self.groups[index].failures.failed.is_some() {
+            let step = self.groups[index].try_again("an operator requested a start on this node");
+            self.apply_step(index, step);
+        }
+    }
+}
+
+pub(super) fn matching(cluster: &Cluster, which: GroupSelection, also: impl Fn(&Cluster, usize) -> bool) -> Vec<usize> {
+    let mine = |i: &usize| cluster.groups[*i].settings.home() == Some(&cluster.settings.me);
+    let wanted = |i: &usize| match which {
+        GroupSelection::All => true,
+        GroupSelection::Local => mine(i),
+        GroupSelection::Foreign | GroupSelection::Failback => !mine(i),
+    };
+    let all: Vec<usize> = (0..cluster.groups.len()).filter(wanted).filter(|i| also(cluster, *i)).collect();
+    // Skip groups that follow a leader, so that they do not block the command. If no other group is selected, the
+    // response reports them.
+    let free = |i: &usize| !cluster.groups[*i].settings.follows;
+    if all.iter().any(free) { all.into_iter().filter(free).collect() } else { all }
+}
+
+fn cleanup(cluster: &mut Cluster, key: Option<&str>) -> ClusterResponse {
+    let chosen: Vec<usize> =
+        (0..cluster.groups.len()).filter(|i| key.is_none_or(|k| cluster.groups[*i].settings.key == k)).collect();
+    if let (true, Some(key)) = (chosen.is_empty(), key) {
+        return unknown_group(cluster, key);
+    }
+    let mut cleaned = if key.is_none() { cluster.reset_fence_limits() } else { 0 };
+    for index in chosen {
+        let now = cluster.clock.now;
+        let group = &mut cluster.groups[index];
+        cleaned += group.forget_failures();
+        group.explanation.refusal = None;
+        if group.claim_state() == ClaimState::Blocked {
+            cleaned += 1;
+            let step = group.retry_stop("retrying the failed stop after a cleanup", now);
+            cluster.apply_step(index, step);
+        }
+    }
+    cluster.sender.send_now();
+    ClusterResponse::Done { said: format!("{cleaned} failure(s) cleared on {}", cluster.settings.me) }
+}
+
+fn unknown_group(cluster: &Cluster, key: &str) -> ClusterResponse {
+    ClusterResponse::Refused { why: no_group(cluster, key) }
+}
+
+pub(super) fn no_group(cluster: &Cluster, key: &str) -> String {
+    let known: Vec<&str> = cluster.groups.iter().map(|g| g.settings.label()).collect();
+    format!("no group is called {key:?}; the groups are {}", known.join(", "))
+}
+
+fn order_move(cluster: &mut Cluster, id: RequestId, key: &str, node: NodeName) -> Option<ClusterResponse> {
+    let Some(index) = cluster.groups.iter().position(|g| g.settings.key == key) else {
+        return Some(unknown_group(cluster, key));
+    };
+    let label = cluster.groups[index].settings.label().to_owned();
+    if node == cluster.settings.me {
+        cluster.pin_group(index);
+        if cluster.groups[index].claim_state() == ClaimState::Running {
+            return Some(ClusterResponse::Done { said: format!("{label} runs on {node} already") });
+        }
+        if cluster.legacy_peer().is_some() {
+            return move_single_legacy_group(cluster, index, |c, which| take_from_legacy_peer(c, id, which, &[index]));
+        }
+        return order_here(cluster, id, &[index]);
+    }
+    if cluster.groups[index].claim_state().is_held() && cluster.legacy_peer() == Some(&node) {
+        return move_single_legacy_group(cluster, index, |c, which| give_to_legacy_peer(c, id, which, &[index]));
+    }
+    if cluster.groups[index].claim_state().is_held() {
+        return order_away(cluster, id, &[index], Some(node));
+    }
+    let id = cluster.groups[index].settings.id;
+    let runs = |peer: &Peer| peer.claim(id).is_some_and(|claim| claim.state == ClaimState::Running);
+    if cluster.peers.get(&node).is_some_and(runs) {
+        return Some(ClusterResponse::Done { said: format!("{label} runs on {node} already") });
+    }
+    let me = &cluster.settings.me;
+    Some(ClusterResponse::Refused {
+        why: format!("{label} does not run on {me}; run this command on its active node, or on {node}"),
+    })
+}
+
+fn order_away(cluster: &mut Cluster, id: RequestId, groups: &[usize], to: Option<NodeName>) -> Option<ClusterResponse> {
+    if groups.is_empty() {
+        return Some(ClusterResponse::Done { said: format!("none of these groups runs on {}", cluster.settings.me) });
+    }
+    let mut targets = Vec::new();
+    for index in groups {
+        let group = &cluster.groups[*index];
+        // Accept a peer that has not acknowledged our heartbeats yet, but not one that is known to miss them: it would
+        // never take over.
+        let fit = |n: &&NodeName| {
+            let peer = cluster.peers.get(*n).filter(|p| p.is_fit(group.settings.id));
+            let peer = peer.filter(|p| cluster.known_to_hear_us(p) != Some(false));
+            peer.is_some_and(|p| !cluster.is_peer_cut_off(p, group)) && !placement::nobody_may_take(cluster)
+        };
+        let target = match &to {
+            Some(to) => Some(to).filter(fit).cloned(),
+            None => placement::successor(group, cluster)
+                .filter(|name| fit(&name))
+                .or_else(|| group.settings.nodes.iter().find(fit).cloned()),
+        };
+        let Some(target) = target else {
+            return Some(ClusterResponse::Refused { why: refusals::why_nobody(cluster, *index) });
+        };
+        targets.push((*index, target));
+    }
+    for (index, target) in targets {
+        let group = &mut cluster.groups[index];
+        // A group that is already stopping needs no order. The order would linger, and move the group when it comes
+        // back.
+        if group.claim_state().runs() {
+            group.order = Some(MoveOrder::To(target));
+        }
+    }
+    wait_for(cluster, id, MoveDirection::Away, groups)
+}
+
+fn order_here(cluster: &mut Cluster, id: RequestId, groups: &[usize]) -> Option<ClusterResponse> {
+    if groups.is_empty() {
+        return Some(ClusterResponse::Done {
+            said: format!("all of these groups already run on {}", cluster.settings.me),
+        });
+    }
+    if let Some(refused) = refuse_unfit(cluster, groups) {
+        return Some(refused);
+    }
+    for index in groups {
+        cluster.retry_for_operator(*index);
+        cluster.groups[*index].order = Some(MoveOrder::Here);
+    }
+    wait_for(cluster, id, MoveDirection::Here, groups)
+}
+
+fn give_to_legacy_peer(
+    cluster: &mut Cluster,
+    id: RequestId,
+    which: GroupSelection,
+    groups: &[usize],
+) -> Option<ClusterResponse> {
+    match heartbeat::give(cluster, which) {
+        Ok(()) => wait_for(cluster, id, MoveDirection::Away, groups),
+        Err(error) => Some(ClusterResponse::Refused { why: error.to_string() }),
+    }
+}
+
+fn take_from_legacy_peer(
+    cluster: &mut Cluster,
+    id: RequestId,
+    which: GroupSelection,
+    groups: &[usize],
+) -> Option<ClusterResponse> {
+    if let Some(refused) = refuse_unfit(cluster, groups) {
+        return Some(refused);
+    }
+    groups.iter().for_each(|index| cluster.retry_for_operator(*index));
+    match heartbeat::take(cluster, which) {
+        Ok(()) => wait_for(cluster, id, MoveDirection::Here, groups),
+        Err(error) => Some(ClusterResponse::Refused { why: error.to_string() }),
+    }
+}
+
+/// Runs `go` if the group is the only local or the only foreign group. The legacy protocol moves these sets only as a
+/// whole.
+fn move_single_legacy_group(
+    cluster: &mut Cluster,
+    index: usize,
+    go: impl FnOnce(&mut Cluster, GroupSelection) -> Option<ClusterResponse>,
+) -> Option<ClusterResponse> {
+    let ours = cluster.is_ours(index);
+    let count = (0..cluster.groups.len()).filter(|i| cluster.is_ours(*i) == ours).count();
+    let (which, word) = if ours { (GroupSelection::Local, "local") } else { (GroupSelection::Foreign, "foreign") };
+    if count > 1 {
+        let why = format!(
+            "a legacy Heartbeat peer can only move all {count} {word} groups together: run `systole standby \
+             {word}` or `systole takeover {word}`"
+        );
+        return Some(ClusterResponse::Refused { why });
+    }
+    go(cluster, which)
+}
+
+/// Returns a refusal if a group cannot start on this node, or clients could not reach it. No operator can override
+/// this.
+fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<ClusterResponse> {
+    let (me, of) = (&cluster.settings.me, |index: &usize| &cluster.groups[*index]);
+    groups.iter().find_map(|index| {
+        let lost = || cluster.peers.values().any(|peer| cluster.is_local_node_cut_off(peer, of(index)));
+        let why = match cluster.obstacle(*index) {
+            Some(obstacle) => refusals::unfit(of(index), obstacle),
+            None => {
+                let awaits = of(index).awaits_lead().or_else(|| cluster.why_replica_is_stale(*index));
+                let awaits = awaits.or_else(|| cluster.switchover_blocker(*index).map(refusals::replica_not_ready));
+                awaits.or_else(|| lost().then(|| refusals::nobody_answers(me)))?
+            }
+        };
+        Some(ClusterResponse::Refused { why: format!("{} cannot run on {me}: {why}", of(index).settings.label()) })
+    })
+}
+
+fn wait_for(cluster: &mut Cluster, id: RequestId, wanted: MoveDirection, groups: &[usize]) -> Option<ClusterResponse> {
+    if cluster.requests.pending.len() >= PENDING_MAX {
+        return Some(ClusterResponse::Refused {
+            why: format!("{PENDING_MAX} commands are already in progress; try again later"),
+        });
+    }
+    let groups = groups.iter().map(|i| (*i, cluster.groups[*i].epochs.known)).collect();
+    cluster.requests.pending.push(PendingMove {
+        id,
+        wanted,
+        groups,
+        deadline: cluster.clock.now + MOVE_TIMEOUT,
+        worked_on: Moment::default(),
+    });
+    None
+}

@@ -1,0 +1,55 @@
+//! The crash notice: a heartbeat that claims no group, followed by a shutdown notice.
+//!
+//! The hands process sends it after the heart process has died and all groups are stopped, so that the peers need not
+//! wait for deadtime.
+
+use crate::cluster::Cluster;
+use crate::message::beat::{Beat, ClaimState, Fitness};
+use crate::message::{Message, MessageBody};
+use crate::names::Sequence;
+use crate::node::LifecycleStage;
+use crate::node::sending::SHUTDOWN_NOTICES;
+use crate::time::ms;
+
+/// The offset of the crash notice above our newest sequence number. It exceeds what is sent before the notice is
+/// renewed, but is too small for a peer to treat as a suspicious jump.
+const AHEAD: u64 = 64;
+
+impl Cluster {
+    /// Returns the messages to send if the heart process dies. They stay valid for [`Cluster::CRASH_NOTICE_VALID_FOR`] more
+    /// messages.
+    ///
+    /// The list is empty if a group has failed to stop, or if the shutdown notice was already sent.
+    pub fn crash_notice(&self) -> Vec<Message> {
+        if matches!(self.incarnation.stage, LifecycleStage::Lingering { .. } | LifecycleStage::Ended)
+            || self.groups.iter().any(|g| g.claim_state() == ClaimState::Blocked)
+        {
+            return Vec::new();
+        }
+        let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
+        let first = self.sender.last_sequence.0.saturating_add(AHEAD);
+        let numbers = (0..).map(|step| Sequence(first.saturating_add(step)));
+        let bodies = (0..goodbyes).flat_map(|_| [self.last_status(), MessageBody::ShutDone]);
+        numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
+    }
+
+    /// The number of messages after which the crash notice must be rebuilt.
+    pub const CRASH_NOTICE_VALID_FOR: u64 = AHEAD / 4;
+
+    fn last_status(&self) -> MessageBody {
+        let mut claims: Vec<_> = self.groups.iter().map(|g| g.claim(Fitness::Unable)).collect();
+        for claim in claims.iter_mut().filter(|claim| claim.state != ClaimState::Idle) {
+            // Mark running groups as failed, so that a node in a crash loop does not get them back each time.
+            if claim.state.runs() {
+                claim.fitness = Fitness::Failed;
+            }
+            (claim.state, claim.to) = (ClaimState::Idle, None);
+        }
+        MessageBody::Status {
+            state: self.incarnation.state,
+            deadtime_ms: Some(ms(self.deadtime())),
+            flow_control: true,
+            beat: Some(std::sync::Arc::new(Beat { leaving: true, claims, ..self.beat() })),
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Handles the commands that switch maintenance on and off.
+//!
+//! Switching on succeeds only when every live peer has confirmed, so that none takes over while an operator works.
+//! Switching off applies here immediately, and on the peers with the next heartbeat.
+
+use super::{LONGEST, MaintenanceState, NUMBER_MAX, NotifyingNode};
+use crate::api::command::SuggestedCommand::{EndMaintenance, ProlongMaintenance, ShowStatus};
+use crate::api::input::{ClusterRequest, ClusterResponse, RequestId};
+use crate::api::output::{MaintenanceStep, Output};
+use crate::cluster::Cluster;
+use crate::group::{ManagedGroup, safety};
+use crate::message::beat::{ClaimState, MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX, MaintenanceRecord};
+use crate::names::{GroupId, NodeName};
+use crate::node::commands;
+use crate::node::requests::PendingMaintenance;
+use crate::peer::PeerProtocol;
+use crate::time::ms32;
+use std::time::Duration;
+
+/// The default duration of a maintenance.
+const DEFAULT_DURATION: Duration = Duration::from_secs(3600);
+const SHORTEST: Duration = Duration::from_secs(1);
+/// The time that peers get to confirm. That takes one round trip, and heartbeats go out every 100 ms meanwhile.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
+/// A record number modulo this is the index of its author, so two nodes never create the same number.
+const PLACES: u64 = 64;
+
+/// The reason why a request for maintenance is invalid.
+enum MaintenanceError {
+    InvalidDuration,
+    InvalidReason,
+    TooManyGroups,
+    UnknownGroup { key: String },
+    OmittedGroup { label: String },
+    InProgress,
+}
+
+impl MaintenanceError {
+    fn explain(self, cluster: &Cluster) -> String {
+        match self {
+            Self::InvalidDuration => {
+                format!("maintenance must last between 1 s and 24 h; to extend it later, run: {ProlongMaintenance}")
+            }
+            Self::InvalidReason => {
+                format!("the reason must be a single line of at most {MAINTENANCE_REASON_MAX} bytes")
+            }
+            Self::TooManyGroups => format!("name at most {MAINTENANCE_GROUPS_MAX} groups, or none for all groups"),
+            Self::UnknownGroup { key } => commands::no_group(cluster, &key),
+            Self::OmittedGroup { label } => {
+                format!("maintenance is already on for {label}; name that group too, or first run: {EndMaintenance}")
+            }
+            Self::InProgress => "another maintenance command is in progress; try again in a moment".into(),
+        }
+    }
+}
+
+/// Requests maintenance. Returns a refusal, or `None` while the peers' confirmation is pending.
+pub(crate) fn begin(
+    cluster: &mut Cluster,
+    id: RequestId,
+    keys: &[String],
+    for_ms: Option<u64>,
+    why: String,
+) -> Option<ClusterResponse> {
+    match prepare(cluster, keys, for_ms, &why) {
+        Err(error) => Some(ClusterResponse::Refused { why: error.explain(cluster) }),
+        Ok((groups, span)) => {
+            if let Some(why) = cluster.maintenance_blocker(&groups, &cluster.maintenance) {
+                return Some(ClusterResponse::Refused { why });
+            }
+            let before = cluster.maintenance.clone();
+            let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
+            let left_ms = ms32(span);
+            cluster.publish_maintenance(left_ms, groups, why, NotifyingNode::Later);
+            let number = cluster.maintenance.number;
+            cluster.requests.maintenance =
+                Some(PendingMaintenance { id, number, asked: cluster.clock.now, living, before });
+            None
+        }
+    }
+}
+
+/// Validates a request, and returns its groups and duration.
+fn prepare(
+    cluster: &Cluster,
+    keys: &[String],
+    for_ms: Option<u64>,
+    why: &str,
+) -> Result<(Vec<GroupId>, Duration), MaintenanceError> {
+    let span = for_ms.map_or(DEFAULT_DURATION, Duration::from_millis);
+    if span < SHORTEST || span > LONGEST {
+        return Err(MaintenanceError::InvalidDuration);
+    }
+    if why.len() > MAINTENANCE_REASON_MAX || why.chars().any(char::is_control) {
+        return Err(MaintenanceError::InvalidReason);
+    }
+    if keys.len() > MAINTENANCE_GROUPS_MAX {
+        return Err(MaintenanceError::TooManyGroups);
+    }
+    let mut groups = Vec::new();
+    for key in keys {
+        match cluster.groups.iter().find(|group| group.settings.key == *key) {
+            Some(group) if groups.contains(&group.settings.id) => {}
+            Some(group) => groups.push(group.settings.id),
+            None => return Err(MaintenanceError::UnknownGroup { key: key.clone() }),
+        }
+    }
+    // A new request must include all groups already under maintenance: an operator may be working on them.
+    let forgets = |group: &ManagedGroup| {
+        let id = group.settings.id;
+        cluster.is_maintained(id) && !groups.is_empty() && !groups.contains(&id)
+    };
+    if let Some(group) = cluster.groups.iter().find(|group| forgets(group)) {
+        return Err(MaintenanceError::OmittedGroup { label: group.settings.label().to_owned() });
+    }
+    if cluster.requests.maintenance.is_some() {
+        return Err(MaintenanceError::InProgress);
+    }
+    Ok((groups, span))
+}
+
+/// Ends maintenance without waiting for the peers.
+pub(crate) fn end(cluster: &mut Cluster) -> ClusterResponse {
+    if !cluster.maintenance.is_on() {
+        return ClusterResponse::Done { said: "maintenance is already off".into() };
+    }
+    cluster.end_maintenance();
+    ClusterResponse::Done {
+        said: "maintenance is over: failover is enabled again, and services that are not running will be started"
+            .into(),
+    }
+}
+
+impl Cluster {
+    /// Ends maintenance ahead of its planned end.
+    pub(super) fn end_maintenance(&mut self) {
+        self.publish_maintenance(0, self.maintenance.groups.clone(), String::new(), NotifyingNode::Here);
+    }
+
+    /// Creates and applies a new maintenance record.
+    fn publish_maintenance(&mut self, left_ms: u32, groups: Vec<GroupId>, why: String, teller: NotifyingNode) {
+        let mut names: Vec<&NodeName> = self.settings.nodes.iter().collect();
+        names.sort_unstable();
+        let place = names.iter().position(|name| **name == self.settings.me).unwrap_or_default() as u64 % PLACES;
+        // A restarted daemon has forgotten old record numbers, but its peers have not. Using the generation keeps new
+        // numbers higher.
+        let life = self.incarnation.identity.generation.0.min(NUMBER_MAX / PLACES - 1);
+        let number = (((self.maintenance.number / PLACES).max(life) + 1) * PLACES + place).min(NUMBER_MAX);
+        let echo_ms = ms32(self.maintenance.echo.since(self.clock.now));
+        self.apply_maintenance(MaintenanceRecord { number, left_ms, echo_ms, groups, why }, teller);
+    }
+
+    /// Returns why maintenance cannot begin: a group is moving, or a peer would ignore it. Groups that the previous
+    /// maintenance `before` already covers are not checked.
+    fn maintenance_blocker(&self, groups: &[GroupId], before: &MaintenanceState) -> Option<String> {
+        if self.incarnation.is_leaving() {
+            return Some("this node is shutting down".into());
+        }
+        if !self.incarnation.hands.up {
+            return Some("the daemon is not ready to manage resources; try again in a moment".into());
+        }
+        if self.requests.restart.is_some() {
+            return Some("this node is being restarted; try again when it is back".into());
+        }
+        for peer in self.peers.values().filter(|peer| peer.is_alive()) {
+            let name = &peer.name;
+            if peer.incarnation.protocol == PeerProtocol::Heartbeat {
+                return Some(format!(
+                    "{name} runs legacy Heartbeat, which ignores maintenance and would take over; stop \
+                     Heartbeat on {name} first, or replace it with Systole"
+                ));
+            }
+            if peer.restart.is_some() {
+                return Some(format!("{name} is being restarted; try again when it is back"));
+            }
+        }
+        let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
+        let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
+        let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
+        // A `Want` claim whose start is blocked for good does not count as a move in progress.
+        let vain = |index| matches!(safety::examine(self, index), Err(doubt) if !doubt.is_transient());
+        for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
+            let id = group.settings.id;
+            let label = group.settings.label();
+            let waits = group.claim_state() == ClaimState::Want && vain(index);
+            let here = moves(group.claim_state()) && !waits || group.job.is_some();
+            if here || self.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
+                return Some(format!(
+                    "{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"
+                ));
+            }
+            if let Some(rival) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
+                return Some(format!("{label} also runs on {rival}; see `{ShowStatus}`, then try again"));
+            }
+        }
+        None
+    }
+
+    /// Answers a maintenance request once all peers have confirmed. Restores the previous state on a timeout, or if a
+    /// group begins to move.
+    pub(crate) fn reconcile_maintenance_request(&mut self) {
+        let Some(PendingMaintenance { id, number, asked, living, before }) = self.requests.maintenance.clone() else {
+            return;
+        };
+        if self.maintenance.number != number {
+            self.requests.maintenance = None;
+            let why = format!("another command changed the maintenance at the same time; see `{ShowStatus}`");
+            return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
+        }
+        let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
+        let missing = asked_ones()
+            .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.follows_our_maintenance(peer));
+        let late = || {
+            let name = &missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?.name;
+            Some(format!(
+                "{name} did not confirm the maintenance within {} s and could still take over: it runs an older \
+                 version, is busy, or does not receive this node's heartbeats; nothing has changed",
+                CONFIRMED_WITHIN.as_secs()
+            ))
+        };
+        if let Some(why) = self.maintenance_blocker(&self.maintenance.groups, &before).or_else(late) {
+            self.requests.maintenance = None;
+            self.restore_maintenance(before);
+            return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
+        }
+        if missing.is_none() && !self.clock.stalls.draining {
+            self.requests.maintenance = None;
+            let answer = ClusterResponse::Done { said: self.maintenance_confirmation() };
+            self.outbox.push(Output::Answer { id, answer });
+            self.emit_maintenance_event(MaintenanceStep::Begun, false);
+        }
+    }
+
+    fn restore_maintenance(&mut self, before: MaintenanceState) {
+        let left_ms = ms32(before.until.since(self.clock.now));
+        let left_ms = if before.is_on() { left_ms } else { 0 };
+        let groups = if before.is_on() { before.groups } else { self.maintenance.groups.clone() };
+        self.publish_maintenance(left_ms, groups, before.why, NotifyingNode::Later);
+    }
+
+    /// Builds the confirmation for the operator, which warns that failover is paused.
+    fn maintenance_confirmation(&self) -> String {
+        let indexes = self.maintenance.groups.iter().filter_map(|id| self.index_of(*id));
+        let labels: Vec<&str> = indexes.map(|index| self.groups[index].settings.label()).collect();
+        let what = if labels.is_empty() { "all groups".to_owned() } else { labels.join(", ") };
+        let gone: Vec<&str> = self.peers.values().filter(|p| !p.is_alive()).map(|p| p.name.as_str()).collect();
+        let unheard = match gone.as_slice() {
+            [] => String::new(),
+            names => format!(" (not confirmed by {}: unreachable)", names.join(", ")),
+        };
+        format!(
+            "restarts and failover of {what} are paused for {}{unheard}: a node that fails in that time is NOT \
+             taken over; to end maintenance early, run: {EndMaintenance}",
+            format_duration(self.maintenance.until.since(self.clock.now))
+        )
+    }
+
+    /// Returns a refusal if the request would move a group that is under maintenance.
+    pub(crate) fn refuses_to_move(&self, ask: &ClusterRequest) -> Option<ClusterResponse> {
+        let which = match ask {
+            ClusterRequest::Standby { which } | ClusterRequest::Takeover { which } => {
+                commands::matching(self, *which, |_, _| true)
+            }
+            ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => {
+                commands::matching(self, crate::GroupSelection::All, |_, _| true)
+            }
+            ClusterRequest::Move { group, .. } => {
+                (0..self.groups.len()).filter(|index| self.groups[*index].settings.key == *group).collect()
+            }
+            _ => return None,
+        };
+        let group = which.into_iter().map(|index| &self.groups[index]).find(|g| self.is_maintained(g.settings.id))?;
+        let left = format_duration(self.maintenance.until.since(self.clock.now));
+        let why = format!(
+            "maintenance is on for another {left}, so {} cannot be moved; to end it, run: {EndMaintenance}",
+            group.settings.label()
+        );
+        Some(ClusterResponse::Refused { why })
+    }
+}
+
+/// Formats a duration with its two largest units.
+fn format_duration(of: Duration) -> String {
+    let s = of.as_millis().div_ceil(1000);
+    match (s / 3600, s % 3600 / 60, s % 60) {
+        (0, 0, s) => format!("{s} s"),
+        (0, min, 0) => format!("{min} min"),
+        (0, min, s) => format!("{min} min {s} s"),
+        (h, 0, _) => format!("{h} h"),
+        (h, min, _) => format!("{h} h {min} min"),
+    }
+}

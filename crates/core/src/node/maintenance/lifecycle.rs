@@ -1,0 +1,224 @@
+//! The lifecycle of a maintenance: applying a record, sharing it with the peers, and inspecting the groups at its end.
+
+use super::{DRIFT, LONGEST, MaintenanceStage, MaintenanceState, NUMBER_MAX, NotifyingNode, SOON};
+use crate::api::job::JobKind;
+use crate::api::output::{Event, MaintenanceStep, Output};
+use crate::cluster::Cluster;
+use crate::group::GroupStep;
+use crate::message::beat::{ClaimState, MaintenanceRecord};
+use crate::names::{GroupId, NodeName, Sequence};
+use crate::node::restart::lifetime_s;
+use crate::node::sending::SHUTDOWN_NOTICES;
+use crate::node::{LifecycleStage, progress};
+use crate::peer::Peer;
+use crate::settings::timing::EXPIRED_WITHIN;
+use crate::status::MaintenanceStatus;
+use crate::time::{Moment, ms};
+use std::time::Duration;
+
+impl Cluster {
+    /// Returns whether the group is under maintenance.
+    pub(crate) fn is_maintained(&self, group: GroupId) -> bool {
+        self.maintenance.covers(group)
+    }
+
+    /// Returns the maintenance record for our heartbeat, or `None` once neither it nor an earlier one can be in force
+    /// anywhere.
+    pub(crate) fn maintenance_record(&self) -> Option<MaintenanceRecord> {
+        (self.maintenance.echo > self.clock.now).then(|| self.maintenance.to_record(self.clock.now))
+    }
+
+    /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
+    pub(crate) fn maintenance_keeps_addresses(&self, group: GroupId) -> bool {
+        let MaintenanceState { since, until, .. } = self.maintenance;
+        let early = until.since(since) / 50 + EXPIRED_WITHIN + DRIFT;
+        self.is_maintained(group) && self.clock.now + early < until
+    }
+
+    /// Returns the remaining time of the maintenance, or zero if it is off.
+    pub fn maintenance_left(&self) -> Duration {
+        if self.maintenance.is_on() { self.maintenance.until.since(self.clock.now) } else { Duration::ZERO }
+    }
+
+    /// Returns the groups whose addresses stay up during maintenance even if this process dies, with a start time and a
+    /// lifetime in seconds. The lifetime ends before a peer may take over.
+    pub fn maintenance_addresses(&self) -> Option<(Vec<GroupId>, Moment, u32)> {
+        let groups: Vec<GroupId> = self.entitled().filter(|group| self.is_maintained(*group)).collect();
+        let left = self.maintenance.until.since(self.clock.now);
+        (!groups.is_empty()).then(|| (groups, self.clock.now, lifetime_s(left)))
+    }
+
+    /// Processes the maintenance record in a peer's newest heartbeat, if that peer has acknowledged ours.
+    pub(crate) fn receive_maintenance(&mut self, from: &NodeName, number: Sequence) {
+        let Some(peer) = self.peers.get(from).filter(|peer| peer.incarnation.proof.given) else { return };
+        if peer.incarnation.beat_number == number
+            && let Some(pause) = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.clone())
+        {
+            self.merge_maintenance(pause);
+        }
+    }
+
+    /// Merges a maintenance record from a peer or from disk into the local state.
+    pub(crate) fn merge_maintenance(&mut self, pause: MaintenanceRecord) {
+        let now = self.clock.now;
+        let ours = &mut self.maintenance;
+        if pause.number == ours.number {
+            let theirs = now + Duration::from_millis(pause.left_ms.into());
+            if ours.is_on() && theirs + DRIFT < ours.until {
+                ours.until = theirs;
+            } else if !ours.is_on() && now + DRIFT < theirs {
+                // The peer's clock has gone back. Repeat to it that this maintenance is over.
+                ours.echo = ours.echo.max(theirs);
+                self.sender.send_now();
+            }
+            return;
+        }
+        let is_later = pause.number > ours.number || ours.echo <= now;
+        if is_later && pause.number <= NUMBER_MAX && pause.left_ms.max(pause.echo_ms) > 0 {
+            self.apply_maintenance(pause, NotifyingNode::Another);
+        }
+    }
+
+    pub(super) fn apply_maintenance(&mut self, pause: MaintenanceRecord, teller: NotifyingNode) {
+        let now = self.clock.now;
+        let at = |left_ms: u32| now + Duration::from_millis(left_ms.into()).min(LONGEST);
+        let MaintenanceRecord { number, left_ms, echo_ms, groups, why } = pause;
+        let before = self.maintenance.clone();
+        let stage = match at(left_ms).since(now) {
+            Duration::ZERO => MaintenanceStage::Over,
+            left if left <= SOON => MaintenanceStage::EndsSoon,
+            _ => MaintenanceStage::On,
+        };
+        let (until, echo) = (at(left_ms), at(left_ms.max(echo_ms)));
+        self.maintenance = MaintenanceState { number, since: now, until, echo, groups, why, stage, known: false };
+        self.sender.send_now();
+        let step = if self.maintenance.is_on() { MaintenanceStep::Begun } else { MaintenanceStep::Ended };
+        if teller != NotifyingNode::Later && (self.maintenance.is_on() || before.is_on()) {
+            self.emit_maintenance_event(step, teller == NotifyingNode::Another);
+        }
+        for group in &mut self.groups {
+            // Peers may keep the addresses up under either the previous record or this one, so use the later end.
+            let named = self.maintenance.groups.is_empty() || self.maintenance.groups.contains(&group.settings.id);
+            let stays = if named { echo } else { Moment::default() };
+            group.others.stays = group.others.stays.max(stays);
+        }
+        self.outbox.push(Output::PersistMaintenance { pause: self.maintenance.to_record(now) });
+        self.inspect_after_maintenance(&before);
+    }
+
+    /// Ends maintenance when its time is up, or when a legacy peer appears, which would ignore it.
+    pub(crate) fn reconcile_maintenance(&mut self) {
+        if !self.maintenance.is_on() {
+            return self.forget_maintenance();
+        }
+        let until = self.maintenance.until;
+        if self.peers.values().any(Peer::is_legacy) {
+            self.end_maintenance();
+        } else if self.clock.due(until) {
+            let before = self.maintenance.clone();
+            self.maintenance.stage = MaintenanceStage::Over;
+            // Persist the end. The stored deadline uses the wall clock; if that went back, the next start would resume
+            // the maintenance.
+            self.outbox.push(Output::PersistMaintenance { pause: self.maintenance.to_record(self.clock.now) });
+            self.emit_maintenance_event(MaintenanceStep::Ended, !self.is_first_of_living());
+            self.inspect_after_maintenance(&before);
+        } else if self.maintenance.stage == MaintenanceStage::On && self.clock.due(until - SOON) {
+            self.maintenance.stage = MaintenanceStage::EndsSoon;
+            self.emit_maintenance_event(MaintenanceStep::EndsSoon, !self.is_first_of_living());
+        }
+    }
+
+    /// Clears the persisted record once every peer has confirmed that maintenance is over.
+    fn forget_maintenance(&mut self) {
+        let knows =
+            |peer: &Peer| peer.is_alive() && peer.incarnation.proof.given && self.has_no_stale_maintenance(peer);
+        let echoes = self.maintenance.echo > self.clock.now && !self.maintenance.known;
+        if echoes && self.peers.values().all(knows) {
+            self.maintenance.known = true;
+            let pause = MaintenanceRecord { echo_ms: 0, ..self.maintenance.to_record(self.clock.now) };
+            self.outbox.push(Output::PersistMaintenance { pause });
+        }
+    }
+
+    /// Inspects the groups that have just left maintenance, so that missing resources are started.
+    fn inspect_after_maintenance(&mut self, before: &MaintenanceState) {
+        for index in 0..self.groups.len() {
+            let id = self.groups[index].settings.id;
+            if !before.covers(id) || self.maintenance.covers(id) {
+                continue;
+            }
+            let group = &mut self.groups[index];
+            // Restart the failback delay, as after any other change.
+            group.others.home_fit_since = None;
+            group.explanation.refusal = None;
+            if group.claim_state() == ClaimState::Running && group.job.is_none() && self.incarnation.hands.up {
+                self.apply_step(index, GroupStep::job(JobKind::Inspect));
+            }
+        }
+    }
+
+    /// Exits during maintenance, leaving the services running for the next daemon.
+    pub(crate) fn leave_for_maintenance(&mut self) {
+        let left = self.maintenance.until.since(self.clock.now);
+        progress::finish_all(self, "this node is shutting down");
+        self.emit_maintenance_event(MaintenanceStep::Leaves, false);
+        // Peers wait for the release of the groups that are not under maintenance. Repeat it, as a heartbeat may be
+        // lost.
+        for _ in 0..SHUTDOWN_NOTICES {
+            self.send_heartbeat();
+        }
+        self.persist_peers();
+        self.outbox.push(Output::Restart { since: self.clock.now, lifetime_s: lifetime_s(left) });
+        self.incarnation.stage = LifecycleStage::Ended;
+    }
+
+    /// Returns whether this node has the lowest name among the live nodes. Only that node sends the notification.
+    fn is_first_of_living(&self) -> bool {
+        self.peers.values().filter(|peer| peer.is_alive()).all(|peer| self.settings.me < peer.name)
+    }
+
+    pub(super) fn emit_maintenance_event(&mut self, step: MaintenanceStep, elsewhere: bool) {
+        let left_ms = ms(self.maintenance.until.since(self.clock.now));
+        let (groups, why) = (self.maintained_keys(), self.maintenance.why.clone());
+        self.emit(Event::Maintenance { step, left_ms, groups, why, elsewhere });
+    }
+
+    /// Returns the keys of the groups under maintenance. Empty means all groups.
+    pub(super) fn maintained_keys(&self) -> Vec<String> {
+        let named = |id: &GroupId| Some(self.groups[self.index_of(*id)?].settings.key.clone());
+        self.maintenance.groups.iter().filter_map(named).collect()
+    }
+
+    /// Returns the state of the maintenance for `status`, or `None` if it is off.
+    pub(crate) fn maintenance_status(&self) -> Option<MaintenanceStatus> {
+        let maintenance = Some(&self.maintenance).filter(|maintenance| maintenance.is_on())?;
+        let heeds = |peer: &Peer| peer.incarnation.proof.given && self.follows_our_maintenance(peer);
+        let unaware = self.peers.values().filter(|peer| peer.is_alive() && !heeds(peer));
+        Some(MaintenanceStatus {
+            left_ms: ms(maintenance.until.since(self.clock.now)),
+            groups: self.maintained_keys(),
+            why: maintenance.why.clone(),
+            unaware: unaware.map(|peer| peer.name.clone()).collect(),
+        })
+    }
+
+    pub(crate) fn maintenance_until(&self) -> Moment {
+        self.maintenance.until
+    }
+
+    /// Returns whether the peer cannot be keeping addresses under an earlier maintenance record.
+    ///
+    /// That holds if it follows the current record, or has since sent a heartbeat without maintenance, as older
+    /// versions and legacy peers do.
+    pub(crate) fn has_no_stale_maintenance(&self, peer: &Peer) -> bool {
+        let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
+        let spoke_since = peer.heard.last > Some(self.maintenance.since);
+        self.follows_our_maintenance(peer) || spoke_since && said.is_none_or(|pause| pause.left_ms == 0)
+    }
+
+    /// Returns whether the peer's last heartbeat repeats our maintenance record. A legacy peer's never does.
+    pub(crate) fn follows_our_maintenance(&self, peer: &Peer) -> bool {
+        let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
+        said.is_some_and(|pause| pause.number == self.maintenance.number)
+    }
+}

@@ -1,0 +1,130 @@
+//! Finds the node that clients can still reach when heartbeats fail on a service network but pass on another link.
+//!
+//! Both nodes probe the neighbours on that network, above all the router, and compare their results. So a dead router
+//! or a sleeping client causes no move.
+
+use crate::api::network::{ExternalHost, NetworkRequest};
+use crate::api::output::Output;
+use crate::cluster::Cluster;
+use crate::group::ManagedGroup;
+use crate::group::reachability::{OutsideHostKind, ReachComparison};
+use crate::message::beat::{NeighbourReport, NeighbourResult};
+use crate::names::LinkName;
+use crate::peer::Peer;
+use crate::status::LinkPartition;
+
+impl Cluster {
+    /// Starts or stops the neighbour probes on each network where either node misses the other's heartbeats.
+    pub(crate) fn update_neighbour_probes(&mut self) {
+        let looks = if self.is_checking_connectivity() {
+            self.service_links().map(|link| link.0.as_ref().to_owned()).collect()
+        } else {
+            self.doubtful_networks()
+        };
+        if looks != self.network.outside.interfaces {
+            self.network.outside.hosts.retain(|interface| looks.contains(interface));
+            self.network.outside.interfaces.clone_from(&looks);
+            // Let the peer know immediately that it should start or stop probing too.
+            self.sender.send_now();
+            self.outbox.push(Output::Question(NetworkRequest::LookOutside { interfaces: looks }));
+        }
+    }
+
+    /// Returns the interfaces on which to probe neighbours. There are none if ping nodes do that job, or with a legacy
+    /// peer.
+    fn doubtful_networks(&self) -> Vec<String> {
+        let alone = self.settings.outside && self.settings.pings.is_empty() && self.incarnation.hands.up;
+        let peer = self.partner().filter(|peer| alone && peer.incarnation.beat.is_some());
+        let Some(peer) = peer.filter(|peer| peer.is_alive() && peer.restart.is_none() && !peer.is_leaving()) else {
+            return Vec::new();
+        };
+        let doubtful = |link: &&LinkName| peer.misses_us() && self.network.works(link) || self.misses_on(peer, link);
+        self.service_links().filter(doubtful).map(|link| link.0.as_ref().to_owned()).collect()
+    }
+
+    /// The links whose interface has a service address.
+    pub(super) fn service_links(&self) -> impl Iterator<Item = &LinkName> {
+        self.settings.links.iter().filter(|link| {
+            self.groups.iter().any(|group| group.settings.interfaces.iter().any(|interface| **interface == *link.0))
+        })
+    }
+
+    /// Returns whether the peer's heartbeats are missing on `link` but arrive on another one.
+    fn misses_on(&self, peer: &Peer, link: &LinkName) -> bool {
+        let late = self.settings.timing.suspicion_timeout();
+        let silent = |silence: &crate::peer::SilenceTimer| self.clock.due(silence.reaches(late));
+        self.network.works(link)
+            && peer.links.states.get(link).is_some_and(|sight| silent(&sight.silence))
+            && !silent(&peer.heard.silence)
+    }
+
+    pub(crate) fn on_neighbour_results(&mut self, interface: String, hosts: Vec<ExternalHost>) {
+        if !self.network.outside.interfaces.contains(&interface) {
+            return;
+        }
+        let answers = |hosts: &[ExternalHost]| hosts.iter().map(|host| (host.id, host.answers)).collect::<Vec<_>>();
+        let before = self.network.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
+        // Send changed results immediately: the peer's placement depends on them.
+        if answers(&before) != answers(&hosts) {
+            self.sender.send_now();
+        }
+    }
+
+    /// Returns the results of the neighbour probes for our heartbeat.
+    pub(crate) fn neighbour_report(&self) -> Option<NeighbourReport> {
+        if self.network.outside.interfaces.is_empty() || self.is_checking_connectivity() {
+            return None;
+        }
+        let peer = self.partner()?;
+        let misses = self.settings.links.iter().any(|link| self.misses_on(peer, link));
+        let seen = self.network.outside.seen().map(|host| NeighbourResult { id: host.id, answers: host.answers });
+        Some(NeighbourReport { misses, seen: seen.collect() })
+    }
+
+    /// Returns the network on which heartbeats fail, and which node reaches neighbours there, for `status`.
+    pub(crate) fn link_partition(&self, peer: &Peer) -> Option<LinkPartition> {
+        if self.is_checking_connectivity() {
+            return None;
+        }
+        let missed = |link: &&LinkName| self.network.outside.interfaces.iter().any(|interface| **interface == *link.0);
+        let link = self.settings.links.iter().find(missed)?.clone();
+        let group = self.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
+        let answered = self.compare_neighbours(peer, group).map(|outreach| (outreach.ours > 0, outreach.theirs > 0));
+        Some(LinkPartition { link, answered })
+    }
+
+    /// Returns whether this node reaches neighbours on the group's network and the peer does not.
+    pub(crate) fn is_peer_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
+        self.compare_neighbours(peer, group).is_some_and(|outreach| outreach.ours > outreach.theirs)
+    }
+
+    /// Returns whether the peer reaches neighbours on the group's network and this node does not.
+    pub(crate) fn is_local_node_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
+        self.compare_neighbours(peer, group).is_some_and(|outreach| outreach.theirs > outreach.ours)
+    }
+
+    /// Compares both nodes' probe results on the group's networks. Returns `None` if they have no host in common.
+    ///
+    /// Other neighbours come and go, so they count only if no router answers either node.
+    pub(crate) fn compare_neighbours(&self, peer: &Peer, group: &ManagedGroup) -> Option<ReachComparison> {
+        if !peer.is_alive() {
+            return None;
+        }
+        let theirs = &peer.incarnation.beat.as_ref()?.neighbours.as_ref()?.seen;
+        let on_its_networks =
+            |(interface, _): &(&String, &Vec<ExternalHost>)| group.settings.interfaces.contains(interface);
+        let ours = self.network.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
+        let known = ours.filter_map(|host| Some((host, theirs.iter().find(|seen| seen.id == host.id)?.answers)));
+        let (mut routers, mut neighbours) = (None, None);
+        for (host, there) in known {
+            let found = if host.router { &mut routers } else { &mut neighbours };
+            let (before_here, before_there) = found.unwrap_or_default();
+            *found = Some((before_here || host.answers, before_there || there));
+        }
+        let outreach =
+            |of| move |(ours, theirs): (bool, bool)| ReachComparison { ours: ours.into(), theirs: theirs.into(), of };
+        let routers = routers.map(outreach(OutsideHostKind::Router));
+        let answered = routers.filter(|outreach| outreach.ours + outreach.theirs > 0);
+        answered.or(neighbours.map(outreach(OutsideHostKind::Neighbours))).or(routers)
+    }
+}

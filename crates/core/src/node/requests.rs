@@ -1,0 +1,67 @@
+//! The state of operator requests that are in progress.
+
+use crate::api::input::RequestId;
+use crate::names::{NodeName, Sequence};
+use crate::node::maintenance::MaintenanceState;
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// A move request times out after this long without any start or stop of its groups.
+pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct OperatorRequests {
+    pub(crate) pending: Vec<PendingMove>,
+    /// A planned restart that waits for the peers' confirmation.
+    pub(crate) restart: Option<PendingRestart>,
+    #[serde(default)]
+    #[serde(rename = "halt")]
+    pub(crate) maintenance: Option<PendingMaintenance>,
+}
+
+/// A move request that is in progress.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PendingMove {
+    pub(crate) id: RequestId,
+    pub(crate) wanted: MoveDirection,
+    /// The index of each group, and its epoch when the request arrived.
+    pub(crate) groups: Vec<(usize, u64)>,
+    pub(crate) deadline: Moment,
+    /// The last time that any of the groups was starting or stopping. That extends the deadline, as jobs have their own
+    /// timeouts.
+    #[serde(default)]
+    pub(crate) worked_on: Moment,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MoveDirection {
+    Away,
+    Here,
+}
+
+/// A maintenance request that waits for the peers' confirmation.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PendingMaintenance {
+    pub(crate) id: RequestId,
+    /// The number of the maintenance record to be confirmed.
+    pub(crate) number: u64,
+    pub(crate) asked: Moment,
+    /// The peers that were alive at the request. Each must confirm, even if it goes silent.
+    pub(crate) living: Vec<NodeName>,
+    /// The state to restore if a peer does not confirm.
+    pub(crate) before: MaintenanceState,
+}
+
+/// A restart request that waits for the peers' confirmation.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct PendingRestart {
+    pub(crate) id: RequestId,
+    pub(crate) within: Duration,
+    pub(crate) asked: Moment,
+    /// The peers that were alive at the request. Each must confirm, even if it goes silent.
+    pub(crate) living: Vec<NodeName>,
+    /// The first heartbeat that announced the restart, and its time. The address lifetime counts from sending it, the
+    /// peers' wait from receiving it, so the addresses expire first.
+    pub(crate) said: Option<(Sequence, Moment)>,
+}

@@ -1,0 +1,171 @@
+//! Assigns sequence numbers to outgoing messages, and schedules and rate-limits heartbeats.
+
+use crate::api::output::Event;
+use crate::message::Message;
+use crate::names::Sequence;
+use crate::node::retransmit::RetransmitBuffer;
+use crate::time::Moment;
+use crate::time::clock::CoreClock;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// Maximum number of unscheduled heartbeats per 100 ms. It is more than any decision needs, and bounds the traffic that
+/// a flood of changes or forged frames can cause.
+const OUT_OF_TURN_MAX: u32 = 20;
+const OUT_OF_TURN_SPAN: Duration = Duration::from_millis(100);
+/// The number of non-heartbeat sequence numbers to remember: more than the liveness requests sent within one deadtime.
+const OTHERS_MAX: usize = 64;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct HeartbeatSender {
+    /// The sequence number preceding the first one of this incarnation.
+    pub(crate) before_first: Sequence,
+    /// The newest sequence number sent.
+    #[serde(rename = "said")]
+    pub(crate) last_sequence: Sequence,
+    pub(crate) newest_beat: Sequence,
+    /// The messages that legacy peers may request again.
+    pub(crate) history: RetransmitBuffer,
+    next_beat: Moment,
+    /// The state has changed, so a heartbeat must be sent immediately.
+    #[serde(rename = "say_now")]
+    send_pending: bool,
+    /// The time of the last heartbeat sent.
+    #[serde(rename = "last_said")]
+    pub(crate) last_sent_at: Moment,
+    /// The start of the rate-limit window, and the number of unscheduled heartbeats sent in it.
+    out_of_turn: (Moment, u32),
+    /// Two past heartbeats at least two keepalives apart. A healthy peer must have received the older one.
+    #[serde(default)]
+    marks: [(Moment, Sequence); 2],
+    /// The sequence numbers of the most recent messages that were not heartbeats.
+    #[serde(default)]
+    others: VecDeque<Sequence>,
+}
+
+impl HeartbeatSender {
+    pub(crate) fn starting(before_first: Sequence, now: Moment) -> HeartbeatSender {
+        HeartbeatSender {
+            before_first,
+            last_sequence: before_first,
+            newest_beat: Sequence(0),
+            history: RetransmitBuffer::default(),
+            next_beat: now,
+            send_pending: true,
+            last_sent_at: now,
+            out_of_turn: (now, 0),
+            marks: Default::default(),
+            others: VecDeque::new(),
+        }
+    }
+
+    /// Restarts the sequence numbers for a new generation. The heartbeat schedule is unchanged.
+    pub(crate) fn begin_incarnation(&mut self, before_first: Sequence) {
+        (self.before_first, self.last_sequence, self.send_pending) = (before_first, before_first, true);
+        self.marks = Default::default();
+        self.others.clear();
+        self.history.clear();
+    }
+
+    /// Requests an immediate heartbeat.
+    pub(crate) fn send_now(&mut self) {
+        self.send_pending = true;
+    }
+
+    pub(crate) fn is_send_pending(&self) -> bool {
+        self.send_pending
+    }
+
+    /// Requests an immediate heartbeat if the peers must learn of this event.
+    pub(crate) fn note(&mut self, event: &Event) {
+        self.send_pending |= matches!(
+            event,
+            Event::LocalState { .. }
+                | Event::ShutdownBegun
+                // When the carrier returns, our heartbeat must reach the peer before our traffic reaches the
+                // neighbours.
+                | Event::Carrier { .. }
+                | Event::MediumOpen { .. }
+                | Event::PeerDead { .. }
+                | Event::PeerRestarting { .. }
+                // Our heartbeat acknowledges the generation that we know, so that the peer can raise its own above it.
+                | Event::OldGeneration { .. }
+                // The split brain lasts until the losing node receives our heartbeat.
+                | Event::SplitBrain { .. }
+        );
+    }
+
+    pub(crate) fn first(&self) -> Sequence {
+        Sequence(self.before_first.0.saturating_add(1))
+    }
+
+    fn advance(&mut self) -> Sequence {
+        self.last_sequence = Sequence(self.last_sequence.0.saturating_add(1));
+        self.last_sequence
+    }
+
+    /// Allocates the sequence number for a message that is not a heartbeat.
+    pub(crate) fn next_number(&mut self) -> Sequence {
+        if self.others.len() >= OTHERS_MAX {
+            self.others.pop_front();
+        }
+        let number = self.advance();
+        self.others.push_back(number);
+        number
+    }
+
+    /// Returns whether `number` belongs to a recent message that was not a heartbeat.
+    pub(crate) fn is_no_beat(&self, number: Sequence) -> bool {
+        self.others.contains(&number)
+    }
+
+    /// Allocates the sequence number for a heartbeat, and records it as sent.
+    pub(crate) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
+        (self.send_pending, self.last_sent_at) = (false, now);
+        self.newest_beat = self.advance();
+        let [_, last] = self.marks;
+        if now.since(last.0) >= keepalive * 2 {
+            self.marks = [last, (now, self.newest_beat)];
+        }
+        self.newest_beat
+    }
+
+    /// Returns a heartbeat number old enough that every connected peer must have received it, or a later one.
+    pub(crate) fn arrived(&self) -> Sequence {
+        self.marks[0].1
+    }
+
+    /// Buffers a sent message if a peer may request a retransmission. Otherwise clears the buffer.
+    pub(crate) fn keep(&mut self, message: &Message, asked_again: bool) {
+        if asked_again {
+            self.history.keep(message);
+        } else {
+            self.history.clear();
+        }
+    }
+
+    /// Returns whether to send a heartbeat. `hurry_at` is the time of an extra one, if a reply is awaited.
+    pub(crate) fn is_due(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &CoreClock) -> bool {
+        if clock.due(self.next_beat) {
+            // Stay on the original schedule, and skip missed heartbeats instead of sending a burst.
+            let behind = clock.now.since(self.next_beat).as_nanos() / keepalive.as_nanos().max(1);
+            let steps = u32::try_from(behind).unwrap_or(u32::MAX).saturating_add(1);
+            self.next_beat = self.next_beat + keepalive.saturating_mul(steps);
+            return true;
+        }
+        (self.send_pending || hurry_at.is_some_and(|at| clock.due(at))) && self.within_rate_limit(clock)
+    }
+
+    /// Returns whether the rate limit allows another unscheduled heartbeat, and counts it.
+    fn within_rate_limit(&mut self, clock: &CoreClock) -> bool {
+        let (since, said) = self.out_of_turn;
+        let begins = clock.now.since(since) >= OUT_OF_TURN_SPAN;
+        if begins {
+            self.out_of_turn = (clock.now, 1);
+        } else if said < OUT_OF_TURN_MAX {
+            self.out_of_turn = (since, said + 1);
+        }
+        begins || said < OUT_OF_TURN_MAX || clock.due(since + OUT_OF_TURN_SPAN)
+    }
+}

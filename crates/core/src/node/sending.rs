@@ -1,0 +1,227 @@
+//! Builds and sends this node's messages. Heartbeats go out periodically, immediately after a change, and faster while
+//! a reply is awaited.
+
+use crate::api::input::Input;
+use crate::api::output::{Event, Output};
+use crate::cluster::Cluster;
+use crate::message::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_REPLICAS, Beat, ClaimState, PeerAck};
+use crate::message::beat::{
+    BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS,
+};
+use crate::message::{Message, MessageBody};
+use crate::names::{GroupId, NodeName, Sequence};
+use crate::peer::{Peer, PeerProtocol};
+use crate::replica::LocalReplica;
+use crate::time::{Moment, ms, ms32};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The number of times that the shutdown notice is sent. It is not acknowledged, and losing it would delay the failover
+/// by deadtime.
+pub(crate) const SHUTDOWN_NOTICES: usize = 3;
+/// The heartbeat interval while a request or release of a group awaits a reply, so that a lost frame does not cost a
+/// full keepalive. It applies for at most `FAST_PERIOD`.
+pub(crate) const FAST_INTERVAL: Duration = Duration::from_millis(100);
+const FAST_PERIOD: Duration = Duration::from_secs(5);
+/// A stalled peer usually resumes within this time. After it, the extra heartbeats for that peer slow down.
+const STALLED_PEER_PERIOD: Duration = Duration::from_secs(3600);
+const STALLED_PEER_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Cluster {
+    /// Sends a heartbeat if one is due or the state has changed.
+    ///
+    /// After a stall, it waits until all queued inputs are processed. Otherwise it could claim an address that has
+    /// expired.
+    pub(crate) fn send_due_heartbeats(&mut self) {
+        if self.clock.stalls.draining {
+            self.clock.wake_now();
+        }
+        while !self.clock.stalls.draining && self.is_heartbeat_due() {
+            self.send_heartbeat();
+        }
+    }
+
+    /// Returns whether the input changes the content of our heartbeat, so that one must be sent immediately.
+    pub(crate) fn changes_beat(&self, input: &Input) -> bool {
+        let known = |id: &GroupId| self.groups.iter().find(|group| group.settings.id == *id);
+        match input {
+            Input::HandsUp { .. } | Input::HandsDown | Input::Stalled { .. } => true,
+            Input::Placed { group, place } => {
+                known(group).is_some_and(|g| g.missing_interface.is_some() != place.lacks.is_some())
+            }
+            Input::LeaderChecked { group, lead, .. } => known(group).is_some_and(|g| g.following.lead != *lead),
+            _ => false,
+        }
+    }
+
+    fn is_heartbeat_due(&mut self) -> bool {
+        let hurry_at =
+            self.extra_heartbeat_at().into_iter().chain(self.next_vote_retry()).chain(self.next_grant_retry()).min();
+        self.sender.is_due(self.keepalive(), hurry_at, &self.clock)
+    }
+
+    pub(crate) fn send_heartbeat(&mut self) {
+        let sequence = self.sender.next_beat_number(self.keepalive(), self.clock.now);
+        self.groups.iter_mut().for_each(|group| group.state.mark_announced(sequence));
+        self.count_extra_heartbeat();
+        self.quorum.record_sent(sequence, self.clock.now);
+        self.note_restart_announced(sequence);
+        let body = MessageBody::Status {
+            state: self.incarnation.state,
+            deadtime_ms: Some(ms(self.deadtime())),
+            flow_control: true,
+            beat: Some(Arc::new(self.beat())),
+        };
+        self.send(sequence, body);
+    }
+
+    pub(crate) fn send_shutdown_notice(&mut self) {
+        // Send a legacy peer only one notice: it requests lost messages itself, and would act on every duplicate.
+        let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
+        for again in 0..goodbyes {
+            if again > 0 {
+                // Repeat the heartbeat too: a shutdown notice counts only after a heartbeat that releases all groups.
+                self.send_heartbeat();
+            }
+            let sequence = self.sender.next_number();
+            self.send(sequence, MessageBody::ShutDone);
+        }
+        self.persist_peers();
+    }
+
+    /// The configuration digest in our heartbeats: the former one if a peer sends it, because that peer may know no other.
+    pub fn announced_digest(&self) -> u32 {
+        let beats = || self.peers.values().filter_map(|peer| peer.incarnation.beat.as_ref());
+        let former = self.settings.former.filter(|former| beats().any(|beat| beat.configuration == former.digest));
+        former.map_or(self.settings.digest, |former| former.digest)
+    }
+
+    pub(crate) fn beat(&self) -> Beat {
+        // Also acknowledge peers whose messages were rejected as too old, so that they learn to raise their generation.
+        let named = |p: &&Peer| p.is_alive() || p.refused.life.is_some() || p.refused.overtaken;
+        let hears = |p: &Peer| {
+            Some(PeerAck {
+                node: p.name.clone(),
+                generation: p.incarnation.generation?,
+                sequence: p.incarnation.received_up_to(),
+            })
+        };
+        let (pings, back_within_ms, waits) = (self.pings.count(), self.back_within_ms(), self.waits());
+        let (outlook, maintenance, vote) = (self.neighbour_report(), self.maintenance_record(), self.quorum.vote());
+        let copies: Vec<_> = self.replicas().map(LocalReplica::announcement).collect();
+        let version = match pings {
+            _ if vote.is_some_and(|vote| vote.challenge.is_some() || vote.response.is_some()) => BEAT_WITH_CHALLENGE,
+            _ if !copies.is_empty() => BEAT_WITH_REPLICAS,
+            _ if vote.is_some() => BEAT_WITH_VOTE,
+            _ if outlook.is_some() || maintenance.is_some() => BEAT_WITH_NEIGHBOURS,
+            _ if back_within_ms.is_some() || !waits.is_empty() => BEAT_WITH_RESTART,
+            Some(_) => BEAT_WITH_PINGS,
+            None => BEAT_WITHOUT_PINGS,
+        };
+        Beat {
+            version,
+            pings,
+            back_within_ms,
+            waits,
+            neighbours: outlook,
+            maintenance,
+            vote,
+            copies,
+            replicas: self.replicas().filter_map(LocalReplica::report).collect(),
+            configuration: self.announced_digest(),
+            stalled_ms: ms32(self.clock.stalls.longest_recent(self.clock.now)),
+            leaving: self.incarnation.is_leaving(),
+            acks: self.peers.values().filter(named).filter_map(hears).collect(),
+            claims: self.groups.iter().enumerate().map(|(i, g)| g.claim(self.announced_fitness(i))).collect(),
+        }
+    }
+
+    pub(crate) fn send(&mut self, sequence: Sequence, body: MessageBody) {
+        let message = self.message(None, Some(sequence), body);
+        self.sender.keep(&message, self.peers.values().any(|p| p.incarnation.protocol != PeerProtocol::Claims));
+        self.outbox.push(Output::Send(message));
+    }
+
+    /// Sends a sequenced message to one node. Other nodes only record its sequence number.
+    pub(crate) fn send_to(&mut self, to: &NodeName, body: MessageBody) {
+        let sequence = self.sender.next_number();
+        let message = self.message(Some(to), Some(sequence), body);
+        self.sender.history.keep(&message);
+        self.outbox.push(Output::Send(message));
+    }
+
+    /// Sends a message without a sequence number (a type that begins with `NS_`) to one node.
+    pub(crate) fn send_unsequenced(&mut self, to: &NodeName, body: MessageBody) {
+        let message = self.message(Some(to), None, body);
+        self.outbox.push(Output::Send(message));
+    }
+
+    pub(crate) fn message(&self, to: Option<&NodeName>, sequence: Option<Sequence>, body: MessageBody) -> Message {
+        Message {
+            from: self.settings.me.clone(),
+            uuid: Some(self.incarnation.identity.uuid),
+            to: to.cloned(),
+            to_uuid: to.and_then(|to| self.peers.get(to)?.incarnation.uuid),
+            generation: Some(self.incarnation.identity.generation),
+            sequence,
+            body,
+        }
+    }
+
+    /// Requests the retransmission of missing messages from legacy peers.
+    pub(crate) fn request_retransmissions(&mut self) {
+        let old = self.peers.values_mut().filter(|p| p.is_legacy());
+        let due: Vec<_> = old.map(|p| (p.name.clone(), p.incarnation.window.requests(&self.clock))).collect();
+        for (node, requests) in due {
+            for (first, last) in requests.lost {
+                self.emit(Event::PacketsLost { node: node.clone(), first, last });
+            }
+            for sequence in requests.ask {
+                self.send_unsequenced(&node, MessageBody::Rexmit { first: sequence, last: sequence });
+            }
+            for sequence in requests.gone {
+                self.emit(Event::PacketGone { node: node.clone(), sequence });
+            }
+            self.acknowledge(&node);
+        }
+    }
+
+    /// Returns the heartbeat interval to use while a reply is awaited.
+    pub(crate) fn fast_interval(&self) -> Duration {
+        FAST_INTERVAL.min(self.keepalive())
+    }
+
+    /// Returns when to send an extra heartbeat because a reply is awaited.
+    fn extra_heartbeat_at(&self) -> Option<Moment> {
+        let open = self.groups.iter().any(|g| {
+            let waiting = match g.claim_state() {
+                ClaimState::Want => true,
+                ClaimState::Stopping => g.leftover().is_some(),
+                ClaimState::Idle => g.state.to().is_some_and(|to| {
+                    self.peers.get(to).is_some_and(|p| p.is_fit(g.settings.id) && !p.holds(g.settings.id))
+                }),
+                _ => false,
+            };
+            waiting && self.clock.now.since(g.explanation.since) < FAST_PERIOD || self.awaits_peer(g)
+        });
+        let someone = self.peers.values().any(|p| p.is_alive());
+        if open && someone || self.requests.restart.is_some() || self.requests.maintenance.is_some() {
+            return Some(self.sender.last_sent_at + self.fast_interval());
+        }
+        self.stalled_peer_heartbeat_at().into_iter().chain(self.next_extra_heartbeat()).min()
+    }
+
+    /// Returns when to send an extra heartbeat after a failover from a silent peer.
+    ///
+    /// If that peer was only stalled, it resumes with its groups running. The split brain lasts until it receives our
+    /// next heartbeat.
+    fn stalled_peer_heartbeat_at(&self) -> Option<Moment> {
+        let silent = |node: &NodeName| self.peers.get(node).is_some_and(|peer| !peer.is_alive());
+        let taken = self.groups.iter().filter(|group| {
+            group.hold().and_then(|hold| hold.taken_from.as_ref()).is_some_and(|(node, _)| silent(node))
+        });
+        let lately = self.clock.now.since(taken.map(|group| group.explanation.since).max()?) < STALLED_PEER_PERIOD;
+        let pause = if lately { FAST_INTERVAL } else { STALLED_PEER_INTERVAL };
+        Some(self.sender.last_sent_at + pause.min(self.keepalive()))
+    }
+}

@@ -1,0 +1,75 @@
+//! Groups that a peer failed to stop, according to old or unconfirmed heartbeats. Such groups must not fail over.
+//!
+//! The peer's current claims replace this record once it has proven that it is live.
+
+use crate::message::beat::{Beat, ClaimState};
+use crate::message::{Message, MessageBody};
+use crate::names::{Generation, GroupId, Sequence};
+use crate::peer::Peer;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct FailedStops {
+    /// Failed stops of earlier incarnations. A replayed heartbeat of a newer one must not clear them.
+    before: BTreeSet<GroupId>,
+    /// Failed stops in the latest unconfirmed heartbeat, with its number. Even a replay was true once, so older
+    /// heartbeats must not clear them.
+    doubted: Option<((Generation, Sequence), BTreeSet<GroupId>)>,
+    /// The set that was last persisted.
+    #[serde(default)]
+    pub(super) kept: BTreeSet<GroupId>,
+}
+
+impl FailedStops {
+    /// Restores the persisted set.
+    pub(super) fn remembered(kept: BTreeSet<GroupId>) -> FailedStops {
+        FailedStops { before: kept.clone(), doubted: None, kept }
+    }
+
+    /// Clears the record, because the peer's current claims supersede it.
+    pub(super) fn clear(&mut self) {
+        (self.before, self.doubted) = (BTreeSet::new(), None);
+    }
+
+    /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.
+    pub(crate) fn keep_from(&mut self, beat: &Beat) {
+        self.before.extend(blocked(beat));
+    }
+
+    /// Records the failed stops from an unconfirmed heartbeat.
+    pub(crate) fn record_unconfirmed(&mut self, message: &Message) {
+        let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
+        let number = (generation, sequence);
+        if self.doubted.as_ref().is_none_or(|(known, _)| *known < number) {
+            self.doubted = Some((number, blocked(beat).collect()));
+        }
+    }
+
+    /// Removes a group that is known to have stopped on the peer.
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.before.remove(&group);
+        self.doubted.iter_mut().for_each(|(_, groups)| groups.retain(|known| *known != group));
+    }
+
+    pub(crate) fn contains(&self, group: GroupId) -> bool {
+        self.groups().any(|known| *known == group)
+    }
+
+    fn groups(&self) -> impl Iterator<Item = &GroupId> {
+        self.before.iter().chain(self.doubted.iter().flat_map(|(_, groups)| groups))
+    }
+}
+
+impl Peer {
+    /// All groups that may still run on the peer after a failed stop.
+    pub(super) fn unstopped(&self) -> BTreeSet<GroupId> {
+        let said = self.incarnation.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| blocked(beat));
+        said.chain(self.unstopped.groups().copied()).collect()
+    }
+}
+
+fn blocked(beat: &Beat) -> impl Iterator<Item = GroupId> {
+    beat.claims.iter().filter(|claim| claim.state == ClaimState::Blocked).map(|claim| claim.group)
+}

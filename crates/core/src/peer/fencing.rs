@@ -1,0 +1,176 @@
+//! Decides when to fence an unreachable node. No group fails over from a node with a fence device until that node is
+//! off.
+//!
+//! The hands process operates the devices. See group/safety.rs for the other conditions of a failover.
+
+use crate::api::command::SuggestedCommand::{Cleanup, TakeoverNow};
+use crate::api::network::NetworkRequest;
+use crate::api::output::{Event, FenceStep, Output};
+use crate::cluster::Cluster;
+use crate::group::safety::{self, StartBlocker};
+use crate::message::beat::{ClaimState, Fitness};
+use crate::names::NodeName;
+use crate::peer::{FenceProgress, Peer};
+use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use crate::time::ms;
+use std::time::Duration;
+
+/// When two nodes would fence each other, one of them waits this long.
+const FENCE_DELAY: Duration = Duration::from_secs(5);
+/// The delay before a failed fence device is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The minimum interval between two fencings of a node, to prevent a reboot loop. In between, its power state is only
+/// queried.
+const MIN_FENCE_INTERVAL: Duration = Duration::from_secs(600);
+
+impl Cluster {
+    /// Checks that an unreachable node is off, if it has a fence device. Applies to groups without a replica.
+    pub(crate) fn is_fenced(&self, silent: &NodeName) -> Result<(), StartBlocker> {
+        match self.peers.get(silent).filter(|_| self.settings.fenced.contains(silent)) {
+            Some(peer) if !peer.fencing.is_off() => {
+                Err(StartBlocker::Unfenced { silent: silent.clone(), why: self.why_not_fenced(peer) })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Explains why the peer has not been fenced. `None` while fencing proceeds normally.
+    pub(crate) fn why_not_fenced(&self, peer: &Peer) -> Option<String> {
+        let why = match &peer.fencing.attempt {
+            FenceProgress::Failed { why, .. } if self.was_recently_fenced(peer) => {
+                format!("a node is fenced at most once in 10 minutes, and {why}")
+            }
+            FenceProgress::Failed { why, .. } => why.clone(),
+            _ if !self.may_fence(peer) => {
+                "this node does not fence a peer that it has had no contact with since startup".to_owned()
+            }
+            _ => return None,
+        };
+        let name = &peer.name;
+        Some(format!(
+            "{name} is unreachable and has not been fenced: {why}; if you are sure that it is off, run: \
+             {TakeoverNow}"
+        ))
+    }
+
+    /// Records an operator's confirmation that all unreachable nodes are off.
+    pub(crate) fn assume_peers_fenced(&mut self) {
+        self.peers
+            .values_mut()
+            .filter(|peer| !peer.is_alive())
+            .for_each(|peer| peer.fencing.attempt = FenceProgress::Off);
+    }
+
+    /// Fencing requires earlier contact or a quorum. Otherwise a fenced node would boot into the same partition and
+    /// fence the survivor.
+    fn may_fence(&self, peer: &Peer) -> bool {
+        peer.heard.last.is_some() || self.is_excluded_by_vote(peer)
+    }
+
+    fn was_recently_fenced(&self, peer: &Peer) -> bool {
+        peer.fencing.shot.is_some_and(|at| !self.clock.due(at + MIN_FENCE_INTERVAL))
+    }
+
+    /// A failed check for each peer that is back, and that this node would not fence again yet.
+    pub(crate) fn fence_limit_checks(&self) -> impl Iterator<Item = SafeguardCheck> {
+        self.peers.values().filter(|peer| peer.is_alive()).filter_map(|Peer { name, fencing, .. }| {
+            let age = Some(self.clock.now.since(fencing.shot?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;
+            let minutes = (MIN_FENCE_INTERVAL - age).as_secs() / 60 + 1;
+            let reason = format!(
+                "{name} was just fenced, and will not be fenced again for {minutes} min. If the cause is fixed, run here: {Cleanup}"
+            );
+            Some(SafeguardCheck {
+                safeguard: Safeguard::FenceLimit,
+                subject: format!("fencing of {name}"),
+                result: SafeguardHealth::Failed,
+                reason: Some(reason),
+                age_ms: Some(ms(age)),
+            })
+        })
+    }
+
+    /// Lifts the fencing rate limit for all live peers. Returns how many were rate-limited.
+    pub(crate) fn reset_fence_limits(&mut self) -> usize {
+        let limited = self.fence_limit_checks().count();
+        self.peers.values_mut().filter(|peer| peer.is_alive()).for_each(|peer| peer.fencing.shot = None);
+        limited
+    }
+
+    /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
+    /// a quorum, only one node gets this far.
+    fn fences_first(&self, peer: &Peer) -> bool {
+        let holds = self.groups.iter().any(|group| group.claim_state().runs());
+        let held =
+            peer.incarnation.beat.as_ref().is_some_and(|beat| beat.claims.iter().any(|claim| claim.state.runs()));
+        self.is_excluded_by_vote(peer) || holds && (!held || self.settings.me < peer.name)
+    }
+
+    /// Whether the peer would fence this node to take over an active group, with no quorum to prevent it.
+    pub(crate) fn could_be_fenced_by(&self, peer: &Peer) -> bool {
+        let serves = |index: usize| self.groups[index].hold().is_some() && self.fitness(index) != Fitness::NoCarrier;
+        let both = [&self.settings.me, &peer.name].into_iter().all(|node| self.settings.fenced.contains(node));
+        both && self.third_voter().is_none() && (0..self.groups.len()).any(serves)
+    }
+
+    fn should_fence(&self, peer: &Peer) -> bool {
+        let waits = |index: usize| {
+            let unfenced = || matches!(safety::examine(self, index), Err(StartBlocker::Unfenced { silent, .. }) if silent == peer.name);
+            self.groups[index].claim_state() == ClaimState::Want && unfenced() || self.grant_awaits_fence(index)
+        };
+        // Always wait for deadtime: fast failure detection is not certain enough to power a node off.
+        let silent = peer.is_gone() && self.clock.due(peer.heard.silence.reaches(self.deadtime()));
+        // There is no fence race while host probes succeed: the peer's probes then succeed too, so it does not fence.
+        let races = || peer.host_probe.outage.is_some_and(|stop| stop.over.is_none()) && self.could_be_fenced_by(peer);
+        silent && !peer.fencing.is_off() && self.may_fence(peer) && (races() || (0..self.groups.len()).any(waits))
+    }
+
+    /// Starts the fence requests that are due. Must run after groups and replicas are reconciled.
+    pub(crate) fn reconcile_fencing(&mut self) {
+        if !self.incarnation.hands.up || self.clock.stalls.draining {
+            return;
+        }
+        for node in self.settings.fenced.clone() {
+            let Some(peer) = self.peers.get(&node).filter(|peer| peer.fencing.asked.is_none()) else { continue };
+            if !self.should_fence(peer) {
+                continue;
+            }
+            let (now, shoot) = (self.clock.now, !self.was_recently_fenced(peer));
+            let (since, pause) = match peer.fencing.attempt {
+                FenceProgress::Failed { at, .. } => (at, RETRY_INTERVAL),
+                _ if self.fences_first(peer) => (now, Duration::ZERO),
+                FenceProgress::Wanted { since } => (since, FENCE_DELAY),
+                FenceProgress::None | FenceProgress::Off => (now, FENCE_DELAY),
+            };
+            let due = self.clock.due(since + pause);
+            let Some(Peer { fencing, .. }) = self.peers.get_mut(&node) else { continue };
+            let first = !matches!(fencing.attempt, FenceProgress::Failed { .. });
+            if first {
+                fencing.attempt = FenceProgress::Wanted { since };
+            }
+            if due {
+                fencing.asked = Some((shoot, false));
+                if first && shoot {
+                    self.emit(Event::Fence { node: node.clone(), step: FenceStep::Shooting });
+                }
+                self.outbox.push(Output::Question(NetworkRequest::Fence { node, shoot }));
+            }
+        }
+    }
+
+    pub(crate) fn on_fence_result(&mut self, node: NodeName, off: Result<(), String>) {
+        let now = self.clock.now;
+        let Some(Peer { fencing, .. }) = self.peers.get_mut(&node) else { return };
+        let Some((shot, heard)) = fencing.asked.take() else { return };
+        fencing.shot = fencing.shot.max((shot && off.is_ok()).then_some(now));
+        let told = matches!(fencing.attempt, FenceProgress::Failed { .. } | FenceProgress::Off);
+        if !heard && !fencing.is_off() {
+            fencing.attempt =
+                off.clone().map_or_else(|why| FenceProgress::Failed { at: now, why }, |()| FenceProgress::Off);
+        }
+        match off {
+            Ok(()) => self.emit(Event::Fence { node, step: FenceStep::Off }),
+            Err(why) if !told => self.emit(Event::Fence { node, step: FenceStep::Failed { why } }),
+            Err(_) => {}
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Replay protection across restarts: decides which messages may start a new incarnation of a peer.
+//!
+//! See window.rs for sequence numbers within one incarnation.
+
+use crate::api::output::{Event, Output};
+use crate::cluster::Cluster;
+use crate::message::{Message, MessageBody};
+use crate::names::{GroupId, LinkName, NodeName, Sequence};
+use crate::node::FAST_INTERVAL;
+use crate::peer::candidate::JUMP_MAX;
+use crate::peer::detection;
+use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
+use crate::settings::Failback;
+use crate::time::ms;
+use std::time::Duration;
+
+/// The rate limit for reporting messages from old generations, of which an attacker could send any number.
+const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+
+/// How a message relates to those already received.
+pub(crate) enum MessageFreshness {
+    /// From an older incarnation, or already received before this node started.
+    Old,
+    /// A duplicate or superseded message, which shows only that the link works.
+    Repeated,
+    /// A missing message that arrives after later ones have been processed.
+    Late,
+    New,
+    /// From a newer incarnation, or far ahead in sequence. One such message is not trusted while the peer is alive.
+    Doubtful,
+}
+
+impl Peer {
+    /// Removes the buffered messages, because the known incarnation has just sent sequence number `heard`.
+    ///
+    /// Messages from another generation or from far ahead were not genuine and are discarded. Others were only waiting
+    /// for a heartbeat after heavy loss, and are returned.
+    pub(super) fn drop_candidate(&mut self, heard: Sequence) -> Option<PendingIncarnation> {
+        let candidate = self.candidate.take()?;
+        // A peer that was declared dead may resume with a much higher sequence number.
+        let last = if self.incarnation.window.is_far(heard) { heard } else { self.incarnation.window.last() };
+        let far = candidate.links().any(|(_, newest)| newest.0.saturating_sub(last.0) > JUMP_MAX);
+        (Some(candidate.generation()) == self.incarnation.generation && !far).then_some(candidate)
+    }
+}
+
+impl Cluster {
+    pub(crate) fn freshness(&self, message: &Message) -> MessageFreshness {
+        let Some(peer) = self.peers.get(&message.from) else { return MessageFreshness::Old };
+        let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else {
+            return MessageFreshness::Old;
+        };
+        let speaks = matches!(message.body, MessageBody::Status { .. });
+        match peer.incarnation.generation {
+            Some(known) if generation < known => MessageFreshness::Old,
+            Some(known) if generation == known && peer.incarnation.window.has_begun() => {
+                match peer.incarnation.window.place(sequence) {
+                    SequencePosition::Repeated => MessageFreshness::Repeated,
+                    SequencePosition::Late => MessageFreshness::Late,
+                    // After a shutdown, such a jump means that the peer restarted but could not persist a new
+                    // generation.
+                    SequencePosition::Next if peer.incarnation.window.is_far(sequence) && self.would_notice(peer) => {
+                        MessageFreshness::Doubtful
+                    }
+                    // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
+                    // the peer so. Wait for a heartbeat.
+                    SequencePosition::Next if !speaks && !peer.incarnation.window.is_near(sequence) => {
+                        MessageFreshness::Doubtful
+                    }
+                    SequencePosition::Next => MessageFreshness::New,
+                }
+            }
+            Some(known) if generation == known && sequence <= peer.incarnation.floor => MessageFreshness::Old,
+            _ => MessageFreshness::Doubtful,
+        }
+    }
+
+    /// Whether the peer's sequence number is known well enough to rule out a large jump within the same incarnation.
+    fn would_notice(&self, peer: &Peer) -> bool {
+        peer.presence == PeerPresence::Left || peer.is_alive() && !self.has_missed(peer)
+    }
+
+    /// Whether all that the peer sent during our last stall was lost, so that its next sequence number is
+    /// unpredictable.
+    fn has_missed(&self, peer: &Peer) -> bool {
+        let before = |woke| peer.heard.last.is_none_or(|heard| heard < woke);
+        !self.clock.stalls.draining && self.clock.stalls.woke.is_some_and(|(woke, _)| before(woke))
+    }
+
+    /// Learns from a rejected message which generation the peer expects from us.
+    ///
+    /// Otherwise two nodes that both lost their state, or both received forged numbers, would reject each other for
+    /// ever. This is safe even for a replay, which never shows more than the peer really knew.
+    fn learn_of_us(&mut self, message: &Message) {
+        if let MessageBody::Status { beat: Some(beat), .. } = &message.body
+            && let Some(hears) = beat.acks.iter().find(|h| h.node == self.settings.me).cloned()
+        {
+            self.raise_generation_past(&hears);
+        }
+    }
+
+    pub(crate) fn refuse_old(&mut self, message: &Message) {
+        self.learn_of_us(message);
+        let now = self.clock.now;
+        let Some(peer) = self.peers.get_mut(&message.from) else { return };
+        let (Some(heard), Some(known)) = (message.generation, peer.incarnation.generation) else { return };
+        if heard <= known && peer.refused.life < Some(heard) {
+            peer.refused.life = Some(heard);
+            if peer.refused.told.is_some_and(|at| now.since(at) < REFUSED_PAUSE) {
+                return;
+            }
+            peer.refused.told = Some(now);
+            self.emit(Event::OldGeneration { node: message.from.clone(), heard, known });
+        }
+    }
+
+    /// Handles a message below the peer's highest sequence number.
+    ///
+    /// That number may have been forged with the cluster key, or the peer may have lost its disk and reused its
+    /// generation. If the peer is considered gone, our heartbeats announce the number so that the peer moves past it.
+    pub(crate) fn refuse_overtaken(&mut self, message: &Message) {
+        let Some(peer) = self.peers.get_mut(&message.from) else { return };
+        // A duplicate of the latest message is normal: it arrives once on each link.
+        if message.sequence >= Some(peer.incarnation.window.last()) {
+            return;
+        }
+        if peer.is_gone() && !peer.refused.overtaken {
+            peer.refused.overtaken = true;
+            self.sender.send_now();
+        }
+        self.learn_of_us(message);
+    }
+
+    pub(crate) fn on_unconfirmed_message(&mut self, link: &LinkName, message: Message) {
+        let from = message.from.clone();
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        peer.unstopped.record_unconfirmed(&message);
+        let grew = PendingIncarnation::offer(&mut peer.candidate, link, message);
+        // Reply immediately: a restarted peer needs our heartbeat, and a reply to a forged message does no harm.
+        if grew && self.clock.now.since(self.sender.last_sent_at) >= FAST_INTERVAL {
+            self.sender.send_now();
+        }
+        self.try_candidate(&from);
+    }
+
+    /// Processes the messages that were buffered until a heartbeat arrived.
+    pub(crate) fn catch_up(&mut self, from: &NodeName, waited: Option<PendingIncarnation>) {
+        let Some(waited) = waited else { return };
+        let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
+        for message in waited.into_messages() {
+            match self.freshness(&message) {
+                MessageFreshness::New => self.accept(message),
+                MessageFreshness::Late => self.accept_late(message),
+                _ => {}
+            }
+        }
+        links.into_iter().for_each(|(link, newest)| self.seen_on(from, &link, Some(newest)));
+    }
+
+    /// Whether the node has a newer incarnation that is not accepted yet. It has no acknowledgement from us, so it
+    /// would not take a group that we release.
+    pub(crate) fn has_pending_incarnation(&self, node: &NodeName) -> bool {
+        self.peers.get(node).is_some_and(Peer::has_pending_incarnation)
+    }
+
+    /// Accepts the pending incarnations that have waited long enough.
+    pub(crate) fn try_candidates(&mut self) {
+        let waiting: Vec<_> = self.peers.values().filter(|p| p.candidate.is_some()).map(|p| p.name.clone()).collect();
+        for node in waiting {
+            self.try_candidate(&node);
+        }
+    }
+
+    /// Accepts a pending incarnation if the known one is dead or its heartbeats are overdue.
+    ///
+    /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
+    /// hold its groups.
+    fn try_candidate(&mut self, from: &NodeName) {
+        let (patience, deadtime) = (self.max_heartbeat_gap(), self.deadtime());
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        let Some(candidate) = &peer.candidate else { return };
+        // Our own stall does not extend this timeout: if the known incarnation were alive, its messages would have been
+        // queued for us.
+        let known_is_silent =
+            || !self.clock.stalls.draining && peer.heard.last.is_none_or(|at| self.clock.due(at + patience));
+        let is_dead = || self.clock.due(peer.heard.silence.reaches(deadtime));
+        let followed = || candidate.is_rising() && known_is_silent() || is_dead();
+        if !candidate.has_status() || (peer.is_alive() && !followed()) {
+            return;
+        }
+        let Some(candidate) = peer.candidate.take() else { return };
+        self.begin_peer_incarnation(from, &candidate);
+        for (link, newest) in candidate.links() {
+            self.seen_on(from, link, Some(newest));
+        }
+        for message in candidate.into_messages() {
+            self.accept(message);
+        }
+    }
+
+    fn begin_peer_incarnation(&mut self, from: &NodeName, candidate: &PendingIncarnation) {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        let generation = candidate.generation();
+        let restarted = peer.incarnation.generation != Some(generation) || peer.presence == PeerPresence::Left;
+        let heard_before = peer.heard.last.is_some();
+        // An announced restart counts neither as a crash nor as an absence.
+        let announced = peer.restart.is_some();
+        let counts = restarted && !announced;
+        let held: Vec<GroupId> =
+            peer.incarnation.beat.iter().filter(|_| counts).flat_map(|beat| beat.groups_at_crash()).collect();
+        peer.begin_incarnation(generation, self.sender.last_sequence, self.clock.now);
+        if !announced {
+            detection::mark_for_failback(&mut self.groups, from);
+        }
+        if restarted && heard_before {
+            self.emit(Event::PeerRestarted { node: from.clone(), generation });
+        }
+        self.note_crash(from, &held);
+    }
+
+    /// Records that the node's previous incarnation ended while it held these groups.
+    fn note_crash(&mut self, node: &NodeName, held: &[GroupId]) {
+        let (now, stable, failback) = (self.clock.now, self.deadtime(), self.settings.failback);
+        let mut events = Vec::new();
+        for group in &mut self.groups {
+            group.others.elders.remove(node);
+            group.others.last_active.take_if(|(active, _)| active == node);
+            // A daemon that stops during maintenance was stopped on purpose.
+            if !held.contains(&group.settings.id) || self.maintenance.covers(group.settings.id) {
+                continue;
+            }
+            let crashes = group.others.crashes.note(node, stable, now);
+            if crashes > 1 && failback != Failback::Off && group.settings.home() == Some(node) {
+                let for_ms = ms(group.others.crashes.failback_delay(node, stable, now));
+                let (group, key) = (group.settings.id, group.settings.key.clone());
+                events.push(Event::HeldDown { group, key, node: node.clone(), crashes, for_ms });
+            }
+        }
+        events.into_iter().for_each(|event| self.outbox.emit(event));
+    }
+
+    /// Persists the sequence numbers of all peers, at shutdown.
+    pub(crate) fn persist_peers(&mut self) {
+        let peers: Vec<NodeName> = self.peers.keys().cloned().collect();
+        peers.iter().for_each(|node| self.persist_peer(node, true));
+    }
+
+    /// Persists the peer's sequence number and the groups that it failed to stop, if a write is due.
+    pub(crate) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
+        let Some(peer) = self.peers.get_mut(node) else { return };
+        let unstopped = peer.unstopped();
+        if let Some((generation, sequence)) = peer.incarnation.for_disk(at_once, unstopped != peer.unstopped.kept) {
+            peer.unstopped.kept.clone_from(&unstopped);
+            self.outbox.push(Output::PersistPeer { node: node.clone(), generation, sequence, unstopped });
+        }
+    }
+
+    /// Clears the record that a peer failed to stop the group, once the group has been taken over: either nothing was
+    /// left, or an operator said so. Persisted, so that a restart does not block the group again.
+    pub(crate) fn forget_unstopped(&mut self, group: GroupId) {
+        let left = self.peers.values_mut().filter(|peer| peer.unstopped.contains(group));
+        let nodes: Vec<NodeName> = left
+            .map(|peer| {
+                peer.unstopped.forget(group);
+                peer.name.clone()
+            })
+            .collect();
+        nodes.iter().for_each(|node| self.persist_peer(node, true));
+    }
+}

@@ -1,0 +1,153 @@
+//! Decides which peers get a host probe, and records and reports the results.
+//!
+//! See `crate::host_probe` for the schedule, and signs.rs for when missing replies mean that a peer is dead.
+
+use super::signs::is_serial;
+use crate::api::network::{ArpProbeMode, HostCheckResult, NetworkRequest};
+use crate::api::output::Output;
+use crate::cluster::Cluster;
+use crate::group::ManagedGroup;
+use crate::message::beat::{Claim, Fitness};
+use crate::message::{Message, MessageBody};
+use crate::names::{LinkName, NodeName};
+use crate::peer::probe_schedule::{HostProbeChange, HostProbeProtocol};
+use crate::peer::{HostCheckState, HostProbeState, Peer, ProbeOutage, SilenceTimer};
+use crate::status::HostProbeStatus;
+use crate::time::ms;
+use std::time::Duration;
+
+impl Cluster {
+    /// Whether to probe the peer's host, mainly because this node would take over from it before deadtime.
+    ///
+    /// Groups of a legacy peer do not count, since it would not release them promptly after a stall. With a quorum the
+    /// active node probes too, to notice a partition as early as its peers do.
+    fn wants_host_probe(&self, peer: &Peer) -> bool {
+        let able = self.settings.host_probe
+            && self.incarnation.hands.up
+            && !self.incarnation.is_leaving()
+            && !peer.is_leaving();
+        let sooner =
+            HostProbeProtocol::Icmp.min_detection_time() < self.deadtime() && self.min_fast_timeout(peer).is_ok();
+        // An active node without carrier is about to release the group, and our requests would delay that message on a
+        // serial link.
+        let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
+        let takes =
+            |g: &ManagedGroup| g.is_free() && !g.settings.has_data && peer.claim(g.settings.id).is_some_and(serves);
+        let unprobed = |g: &ManagedGroup| self.probing(g) != ArpProbeMode::On && peer.holds(g.settings.id);
+        let taker = || self.groups.iter().any(takes) && !self.groups.iter().any(unprobed);
+        able && sooner && (taker() || self.may_withdraw() || self.is_primary_for(peer) || self.could_be_fenced_by(peer))
+    }
+
+    /// How long a group may stay here without carrier if a peer probes this host. It must be gone before that peer
+    /// declares us dead.
+    pub(crate) fn host_probe_grace(&self, group: &ManagedGroup) -> Option<Duration> {
+        let taken = self.settings.host_probe && !group.settings.has_data && group.settings.probe == ArpProbeMode::On;
+        let floor = self
+            .judged()
+            .filter(|peer| taken && !peer.is_legacy())
+            .find_map(|peer| self.min_fast_timeout(peer).ok())?;
+        Some((floor.max(HostProbeProtocol::Icmp.min_detection_time()) - HostProbeProtocol::Icmp.pace().period) * 3 / 4)
+    }
+
+    /// Sends the hands process the links on which to probe each peer, whenever they change.
+    pub(crate) fn update_host_probes(&mut self) {
+        let changed = |peer: &Peer| {
+            let wanted = self.wants_host_probe(peer);
+            let networks = peer.links.states.iter().filter(|(link, sight)| wanted && sight.up && !is_serial(link));
+            let links = networks.map(|(link, _)| link);
+            links.clone().ne(&peer.host_probe.links).then(|| (peer.name.clone(), links.cloned().collect()))
+        };
+        let changes: Vec<(NodeName, Vec<LinkName>)> = self.peers.values().filter_map(changed).collect();
+        for (node, links) in changes {
+            if let Some(peer) = self.peers.get_mut(&node) {
+                // Keep the outage of a dead peer: if it was only stalled, the gap is recorded when it returns.
+                let stop = if peer.is_alive() { None } else { peer.host_probe.outage };
+                peer.host_probe = HostProbeState { links: links.clone(), outage: stop, ..HostProbeState::default() };
+            }
+            self.outbox.push(Output::Question(NetworkRequest::HostProbe { node, links }));
+        }
+    }
+
+    pub(crate) fn on_host_probe_change(&mut self, node: Option<&NodeName>, echo: HostProbeChange) {
+        let now = self.clock.now;
+        let asked = |peer: &&mut Peer| node.is_none_or(|node| peer.name == *node) && !peer.host_probe.links.is_empty();
+        let Some(Peer { host_probe: pulse, gaps, .. }) = self.peers.values_mut().find(asked) else { return };
+        match echo {
+            HostProbeChange::Answers(protocol) => {
+                pulse.answers = Some(protocol);
+                pulse.outage.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
+                if let Some((gap, _)) = pulse.open_gap.take().filter(|(_, until)| now <= *until) {
+                    gaps.note_probe_gap(gap);
+                }
+            }
+            HostProbeChange::Missing => {
+                let Some(protocol) = pulse.answers.take() else { return };
+                let silence = SilenceTimer::starting(now - protocol.pace().missing_after());
+                pulse.outage = Some(ProbeOutage {
+                    protocol,
+                    silence,
+                    noticed: now,
+                    host_check: HostCheckState::Wanted,
+                    over: None,
+                });
+            }
+        }
+    }
+
+    /// Records a gap in host probe replies that turned out not to be a failure.
+    ///
+    /// A gap counts only if a longer timeout could have avoided a failover. So it is ignored if it exceeded deadtime,
+    /// this node was the isolated one, a serial link bridged it, or the peer stopped or suspended its groups by itself.
+    pub(super) fn learn_probe_gap(&mut self, heard_on: &LinkName, message: &Message) {
+        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let reconnected = self.network.reconnected;
+        let Some(peer) = self.peers.get_mut(&message.from) else { return };
+        let Some(stop) = peer.host_probe.outage else { return };
+        let gap = stop.silence.lasting(stop.over.unwrap_or(now));
+        let isolated = matches!(
+            stop.host_check,
+            HostCheckState::Over(HostCheckResult::None { witnessed: false } | HostCheckResult::Unknown)
+        ) || peer.heard.last <= Some(reconnected);
+        let bridged = is_serial(heard_on) && stop.over.is_none() && peer.is_alive();
+        let is_suspended = |claim: &Claim| self.settings.continuity && claim.fitness != Fitness::Fit;
+        let serves = |claim: &Claim| claim.state.is_held() && !is_suspended(claim);
+        let gave_up =
+            matches!(&message.body, MessageBody::Status { beat: Some(beat), .. } if !beat.claims.iter().any(serves));
+        if gap >= deadtime || gave_up || isolated || bridged {
+            return;
+        }
+        if stop.over.is_none() && peer.is_alive() {
+            // After a stall, heartbeats and probe replies resume together. If only heartbeats do, our probes are being
+            // dropped, so wait for a reply.
+            peer.host_probe.open_gap = Some((gap, now + stop.protocol.pace().missing_after()));
+        } else {
+            peer.gaps.note_probe_gap(gap);
+        }
+    }
+
+    pub(crate) fn on_neighbours_known(&mut self, node: &NodeName, any: bool) {
+        if let Some(peer) = self.peers.get_mut(node) {
+            peer.host_probe.lacks_neighbour = !any;
+        }
+    }
+
+    /// The time from the peer's last probe reply until it is declared dead, if the host probe can decide that.
+    pub(crate) fn host_probe_time(&self, peer: &Peer) -> Option<Duration> {
+        let (protocol, floor) = (peer.host_probe.answers?, self.min_fast_timeout(peer).ok()?);
+        Some(peer.host_probe_detection_time(protocol, floor).max(self.withdrawal_time(peer, protocol)?))
+    }
+
+    pub(crate) fn host_probe_status(&self, peer: &Peer) -> Option<HostProbeStatus> {
+        if peer.host_probe.links.is_empty() {
+            return None;
+        }
+        let floor = self.min_fast_timeout(peer).ok()?;
+        let limit = |by: HostProbeProtocol| peer.host_probe_detection_time(by, floor);
+        let verdict_ms = peer.host_probe.answers.map(limit).filter(|limit| *limit < self.deadtime()).map(ms);
+        Some(HostProbeStatus {
+            answers: peer.host_probe.answers,
+            verdict_ms,
+            worst_gap_ms: peer.gaps.observed().probe_gap_ms,
+        })
+    }
+}

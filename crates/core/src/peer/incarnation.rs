@@ -1,0 +1,130 @@
+//! The state of one incarnation of a peer: sequence numbers, latest heartbeat and proof of liveness.
+//!
+//! A restart of the peer replaces it as a whole. See freshness.rs for which messages can start an incarnation.
+
+use crate::message::Message;
+use crate::message::beat::Beat;
+use crate::names::{Generation, NodeName, Sequence, Uuid};
+use crate::peer::ReceiveWindow;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// Persist a peer's sequence number every 1,000 messages.
+const PERSIST_EVERY: u64 = 1000;
+
+/// The protocol that a peer uses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum PeerProtocol {
+    /// No heartbeat has arrived yet.
+    #[default]
+    Unknown,
+    /// Systole's protocol, with claims in each heartbeat.
+    Claims,
+    /// Heartbeat's own protocol only.
+    Heartbeat,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct PeerIncarnation {
+    /// `None` until a generation has been received or read from disk.
+    pub(crate) generation: Option<Generation>,
+    pub(crate) uuid: Option<Uuid>,
+    #[serde(rename = "series")]
+    pub(crate) window: ReceiveWindow,
+    /// The highest sequence number received before this node started. Messages up to it are replays.
+    pub(crate) floor: Sequence,
+    /// The sequence number that was last persisted.
+    remembered: Option<Sequence>,
+    #[serde(rename = "dialect")]
+    pub(crate) protocol: PeerProtocol,
+    /// Whether the peer uses acknowledgements and retransmission, according to the `protocol` field of its heartbeats.
+    pub(crate) flow_control: bool,
+    pub(crate) beat: Option<Arc<Beat>>,
+    /// The sequence number of the message that carried `beat`.
+    pub(crate) beat_number: Sequence,
+    /// The sequence number of a shutdown notice that arrived before the heartbeat that releases all groups.
+    #[serde(rename = "goodbye")]
+    pub(crate) shutdown_notice: Option<Sequence>,
+    /// Whether the peer's configuration differs from ours.
+    #[serde(rename = "files_differ")]
+    pub(crate) config_differs: bool,
+    /// Whether the peer's last heartbeat acknowledges none of our recent ones, which means that they do not reach it.
+    #[serde(default)]
+    pub(crate) lags: bool,
+    pub(crate) proof: LivenessProof,
+}
+
+/// Whether a peer has proven that it is live by acknowledging a message of our current incarnation. Until then its
+/// messages may be replays, so only heartbeats are processed.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct LivenessProof {
+    pub(crate) given: bool,
+    /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
+    pub(crate) above: Sequence,
+    /// Messages deferred until the proof arrives.
+    pub(crate) kept: VecDeque<Message>,
+    /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
+    /// capped.
+    pub(crate) beats: u8,
+    pub(crate) hurried: u8,
+}
+
+impl LivenessProof {
+    /// Requires an acknowledgement of a message after `said`, our latest sequence number.
+    pub(crate) fn wanted(said: Sequence) -> LivenessProof {
+        LivenessProof { above: said, ..LivenessProof::default() }
+    }
+}
+
+impl PeerIncarnation {
+    /// Restores the persisted generation and sequence number.
+    pub(crate) fn remembered(known: Option<(Generation, Sequence)>) -> PeerIncarnation {
+        let (generation, floor) = known.unzip();
+        PeerIncarnation { generation, floor: floor.unwrap_or_default(), ..PeerIncarnation::default() }
+    }
+
+    /// Creates the state for the peer's next incarnation. `said` is our latest sequence number.
+    pub(crate) fn next(&self, generation: Generation, said: Sequence) -> PeerIncarnation {
+        // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
+        let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
+        let (generation, dialect, proof) = (Some(generation), self.protocol, LivenessProof::wanted(said));
+        PeerIncarnation { generation, floor, protocol: dialect, proof, ..PeerIncarnation::default() }
+    }
+
+    /// The sequence number to acknowledge, which may date from before our own restart.
+    ///
+    /// The peer assumes that we know all its claims up to this number, so only heartbeats count. A heartbeat request
+    /// can overtake a heartbeat that is still queued on a serial link.
+    pub(crate) fn received_up_to(&self) -> Sequence {
+        if self.beat.is_some() { self.beat_number } else { self.newest() }
+    }
+
+    fn newest(&self) -> Sequence {
+        if self.window.has_begun() { self.window.last() } else { self.floor }
+    }
+
+    /// Forces the sequence number to be persisted again, since the last write may have been lost.
+    pub(crate) fn forget_disk(&mut self) {
+        self.remembered = None;
+    }
+
+    /// Returns the generation and sequence number if they are due to be persisted: periodically, after any progress if
+    /// `at_once` is set, or because data stored with them have `changed`.
+    pub(crate) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
+        let (generation, sequence) = (self.generation?, self.newest());
+        let due = self
+            .remembered
+            .is_none_or(|last| sequence.0.saturating_sub(last.0) >= PERSIST_EVERY || (at_once && sequence > last));
+        (changed || due && self.window.has_begun()).then(|| {
+            self.remembered = Some(sequence);
+            (generation, sequence)
+        })
+    }
+
+    /// Whether the peer has acknowledged our message with this sequence number, or a later one.
+    pub(crate) fn has_acknowledged(&self, me: &NodeName, generation: Generation, sequence: Sequence) -> bool {
+        let Some(beat) = &self.beat else { return false };
+        beat.acks.iter().any(|h| h.node == *me && h.generation == generation && h.sequence >= sequence)
+    }
+}

@@ -1,0 +1,132 @@
+//! Tracks frames from a peer that are rejected for a wrong key or version.
+//!
+//! Their content is ignored, but they show that the peer is not dead (decision 16). The heart process attributes them
+//! to a peer; see group/safety.rs for their effect on failover.
+
+use crate::api::input::RejectReason;
+use crate::names::{Generation, LinkName};
+use crate::peer::Peer;
+use crate::time::Moment;
+use crate::time::clock::CoreClock;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// This many consecutive rejected frames indicate a misconfigured peer rather than corruption.
+const STREAK_MIN: u32 = 3;
+/// How long rejected frames from an unknown source address can block a failover. Any host can put a peer's name in a
+/// frame.
+const UNKNOWN_SOURCE_MAX: Duration = Duration::from_secs(600);
+
+/// The rejected messages that claimed to be from one peer.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct RejectedMessages {
+    /// The frames rejected since the last accepted one.
+    #[serde(rename = "row")]
+    pub(crate) streak: Option<RejectionStreak>,
+    /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
+    /// report.
+    pub(crate) life: Option<Generation>,
+    pub(crate) told: Option<Moment>,
+    /// Whether messages below the peer's highest sequence number arrive while it is considered gone.
+    pub(crate) overtaken: bool,
+}
+
+/// A streak of frames from one peer that were rejected for the same reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RejectionStreak {
+    pub(crate) why: RejectReason,
+    pub(crate) link: LinkName,
+    count: u32,
+    since: Moment,
+    pub(crate) last: Moment,
+    /// When the latest frame from a known address of the peer arrived, if any did.
+    placed: Option<Moment>,
+    pub(crate) told: bool,
+}
+
+impl RejectionStreak {
+    /// Counts a rejected frame. `placed` means that it came from a known address of the peer.
+    pub(crate) fn add(
+        row: &mut Option<RejectionStreak>,
+        (why, link, placed): (RejectReason, LinkName, bool),
+        fresh: Duration,
+        now: Moment,
+    ) {
+        let before = row.take().filter(|r| r.why == why && now.since(r.last) < fresh);
+        let count = before.as_ref().map_or(0, |r| r.count).saturating_add(1);
+        let since = before.as_ref().map_or(now, |r| r.since);
+        let told = before.as_ref().is_some_and(|r| r.told);
+        let placed = if placed { Some(now) } else { before.and_then(|r| r.placed) };
+        *row = Some(RejectionStreak { why, link, count, since, last: now, placed, told });
+    }
+
+    /// Until when the streak shows that the peer is alive; `None` if it is too short. Each frame counts for `fresh`.
+    pub(crate) fn until(&self, fresh: Duration) -> Option<Moment> {
+        let strange = (self.last + fresh).min(self.since + UNKNOWN_SOURCE_MAX);
+        let until = self.placed.map_or(strange, |at| strange.max(at + fresh));
+        (self.count >= STREAK_MIN).then_some(until)
+    }
+
+    /// Whether the streak is long enough to count and is still going on.
+    pub(crate) fn lasts(&self, fresh: Duration, now: Moment) -> bool {
+        self.count >= STREAK_MIN && now.since(self.last) < fresh
+    }
+}
+
+impl Peer {
+    /// The reason for rejection, if rejected frames are the only evidence that the peer is alive.
+    pub(crate) fn ongoing_rejection(&self, fresh: Duration, clock: &CoreClock) -> Option<RejectReason> {
+        if self.is_alive() {
+            return None;
+        }
+        let row = self.refused.streak.as_ref()?;
+        row.until(fresh).filter(|until| !clock.due(*until)).map(|_| row.why)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{RejectionStreak, UNKNOWN_SOURCE_MAX};
+    use crate::api::input::RejectReason;
+    use crate::names::LinkName;
+    use crate::time::Moment;
+    use std::time::Duration;
+
+    const FRESH: Duration = Duration::from_secs(10);
+
+    fn at(s: u64) -> Moment {
+        Moment(s * 1_000_000_000)
+    }
+
+    fn row(seconds: impl Iterator<Item = u64>, placed: bool) -> RejectionStreak {
+        let mut row = None;
+        for s in seconds {
+            RejectionStreak::add(&mut row, (RejectReason::Key, LinkName("eth0".into()), placed), FRESH, at(s));
+        }
+        row.unwrap_or_else(|| unreachable!())
+    }
+
+    #[test]
+    fn two_damaged_frames_are_not_a_streak() {
+        let two = row(0..2, true);
+        assert_eq!((two.until(FRESH), two.lasts(FRESH, at(2))), (None, false));
+        let many = row(0..20, true);
+        assert_eq!(
+            (many.until(FRESH), many.lasts(FRESH, at(28)), many.lasts(FRESH, at(29))),
+            (Some(at(29)), true, false)
+        );
+    }
+
+    #[test]
+    fn frames_far_apart_are_not_a_streak() {
+        assert_eq!(row((0..10).map(|n| n * 11), true).until(FRESH), None);
+    }
+
+    #[test]
+    fn streak_expires_only_for_an_unknown_source() {
+        let strange = row(0..2000, false);
+        assert_eq!(strange.until(FRESH), Some(at(0) + UNKNOWN_SOURCE_MAX));
+        assert!(strange.lasts(FRESH, at(2001)), "it is still shown");
+        assert_eq!(row(0..2000, true).until(FRESH), Some(at(2009)));
+    }
+}

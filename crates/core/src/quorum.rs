@@ -1,0 +1,197 @@
+//! This node's quorum state: the rule in force, the replies of the other voters, and the lease (decision 42).
+//!
+//! Used only with a witness or a third node. See vote.rs for the types that voters exchange.
+
+mod ballot;
+mod challenge;
+mod exchange;
+mod exclusion;
+mod isolation;
+mod last_node;
+mod lease;
+#[cfg(test)]
+mod model;
+mod report;
+mod store_requests;
+mod store_view;
+mod transitions;
+pub mod vote;
+pub(crate) mod witness;
+
+use crate::names::{GroupId, Sequence};
+use crate::quorum::vote::{NodeIndex, QuorumRecord, Vote};
+use crate::settings::timing::Timing;
+use crate::time::Moment;
+use ballot::Ballot;
+use challenge::state::ChallengeState;
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::time::Duration;
+use store_view::StoreView;
+
+/// How many sent heartbeats are remembered. This exceeds the number sent during the slowest round trip.
+const SENT_HISTORY_MAX: usize = 128;
+/// The kernel counts address lifetimes in whole seconds, so an address may expire up to this much early.
+const ROUNDING: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct QuorumState {
+    /// The quorum record that this node follows and announces.
+    agreed: QuorumRecord,
+    /// The first heartbeat that announced the current rule number.
+    #[serde(default)]
+    announced: Option<Sequence>,
+    /// The peer's latest rule number, if the peer supports [`Rule::in_force`](crate::Rule::in_force).
+    #[serde(default)]
+    peer_number: Option<u64>,
+    disk: RulePersistence,
+    /// The sequence numbers and send times of our recent heartbeats.
+    #[serde(rename = "said")]
+    sent: VecDeque<(Sequence, Moment)>,
+    /// The send time of our latest heartbeat that another node acknowledged. `by_witness` is the same for the witness.
+    by_node: Option<Moment>,
+    by_witness: Option<Moment>,
+    #[serde(rename = "contact")]
+    witness: WitnessContact,
+    #[serde(rename = "row")]
+    store: StoreView,
+    #[serde(default)]
+    challenges: ChallengeState,
+    /// This node's vote as the third voter, in a cluster of three nodes.
+    ballot: Ballot,
+    /// When a peer showed a sign of failure, if no voter has replied since. This node may be the one that is cut off.
+    doubt: Option<Moment>,
+    /// When the hands process died while running host probes that peers rely on. Its successor cannot detect a
+    /// partition that has already begun, so this counts as a sign of failure.
+    #[serde(default)]
+    probes_lost: Option<Moment>,
+    /// Groups whose service addresses are withdrawn until a voter replies. Their services keep running.
+    withheld: Vec<GroupId>,
+    /// Whether this node may run without quorum, because an operator forced it or all peers shut down cleanly.
+    #[serde(rename = "vouched")]
+    overridden: bool,
+    /// Whether `vouched` is set because the last peer gave up its vote at shutdown.
+    #[serde(default)]
+    spared: bool,
+    /// The value to announce as [`Vote::isolated`]. `rejoined` is the first heartbeat sent after it was last cleared.
+    #[serde(default)]
+    isolated: bool,
+    #[serde(default)]
+    rejoined: Option<Sequence>,
+    /// When an operator overrode the quorum, while the override is pending. A voter that has just failed still looks
+    /// present for a while.
+    #[serde(default)]
+    #[serde(rename = "vouching")]
+    override_requested: Option<Moment>,
+    /// The vote to send in the next heartbeat. `asks_since` is when it began to request a reply.
+    #[serde(rename = "word")]
+    vote: Option<Vote>,
+    asks_since: Option<Moment>,
+}
+
+/// Whether the hands process has confirmed that the quorum record is on disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum RulePersistence {
+    #[default]
+    Unknown,
+    Writing(Moment),
+    Written,
+}
+
+/// The state of this node's contact with the witness.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct WitnessContact {
+    /// The send time of the latest request that the witness answered, whether or not it granted a lease.
+    answered: Option<Moment>,
+    /// The node that the witness excluded in its latest reply.
+    out: Option<NodeIndex>,
+    /// The identity of a witness daemon, if it stores write grants.
+    #[serde(default)]
+    mark: Option<u32>,
+    /// Since when the witness has answered without interruption.
+    steady_since: Option<Moment>,
+    /// When this node was last partitioned from its peer. Losing the witness at that time does not mean that the
+    /// witness failed.
+    apart_at: Option<Moment>,
+    /// The witness store's latest error, for display.
+    trouble: Option<String>,
+    /// The number of requests in a row that a store has failed.
+    #[serde(default)]
+    failures: u32,
+    /// The latest reply of a witness daemon, if it has the fields of [`Vote::extended`].
+    #[serde(default)]
+    extended: Option<Vote>,
+}
+
+impl QuorumState {
+    pub(crate) fn remembered(agreed: QuorumRecord) -> QuorumState {
+        QuorumState { agreed, ..QuorumState::default() }
+    }
+
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.vote
+    }
+
+    pub(crate) fn withholds(&self, group: GroupId) -> bool {
+        self.withheld.contains(&group)
+    }
+
+    pub(crate) fn record_sent(&mut self, number: Sequence, now: Moment) {
+        if self.vote.is_none() {
+            return;
+        }
+        if self.sent.len() >= SENT_HISTORY_MAX {
+            self.sent.pop_front();
+        }
+        self.sent.push_back((number, now));
+        if self.vote.is_some_and(|word| word.number == self.agreed.number) {
+            self.announced.get_or_insert(number);
+        }
+    }
+
+    /// Forgets the sent heartbeats, because a new incarnation has new sequence numbers.
+    pub(crate) fn forget_sent(&mut self) {
+        self.sent.clear();
+        // Every heartbeat of the new incarnation comes after the last isolation, so `rejoined` is not needed.
+        (self.announced, self.rejoined) = (None, None);
+    }
+
+    /// Drops the requests that were pending when the hands process died, since they will never be answered.
+    pub(crate) fn lose_hands(&mut self, now: Moment) {
+        if self.vote.is_some_and(|word| word.withdrawal_ms > 0) {
+            self.probes_lost = Some(now);
+        }
+        (self.disk, self.store.asked, self.challenges.asked) = (RulePersistence::Unknown, None, None);
+    }
+
+    fn sent_at(&self, number: Sequence) -> Option<Moment> {
+        self.sent.iter().rev().find(|(said, _)| *said == number).map(|(_, at)| *at)
+    }
+}
+
+impl Timing {
+    /// How long an acknowledged heartbeat allows a node to stay active. The rest of deadtime covers clock drift and
+    /// removing the addresses.
+    pub fn lease(&self) -> Duration {
+        let lifetime = Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into());
+        let least = (self.keepalive() * 3).max(Duration::from_millis(1400)).min(self.deadtime() * 7 / 10);
+        lifetime.saturating_sub(ROUNDING).max(least)
+    }
+
+    /// The lease age at which a node requests an immediate renewal. If the timing allows, regular heartbeats renew it
+    /// earlier.
+    pub(crate) fn renewal(&self) -> Duration {
+        (self.keepalive() + self.suspicion_timeout()).clamp(self.lease() / 3, self.lease() * 6 / 10)
+    }
+
+    /// How quickly the witness must reply to renew a lease before it expires.
+    pub fn witness_timeout(&self) -> Duration {
+        self.lease() - self.renewal()
+    }
+
+    /// How much later than the lease the kernel's address lifetime must start, so that it does not expire first with a
+    /// short deadtime.
+    fn lifetime_lag(&self) -> Duration {
+        (self.lease() + ROUNDING).saturating_sub(Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into()))
+    }
+}

@@ -1,0 +1,215 @@
+//! Exhaustive model check of the quorum rules, with one group, two nodes and discrete time.
+//!
+//! Any message may be lost and any voter may crash at any time. The invariant: no node takes over a group that its peer
+//! still holds, unless both follow `QuorumRule::Pair`. The decisions are the production code (`QuorumRule`, `Ballot`, `Row`).
+//! systole-sim covers fast failure detection and stalls.
+
+mod daemon;
+mod store;
+
+use crate::quorum::vote::QuorumRule;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
+
+/// The model's parameters, in ticks. The lease counts from sending an acknowledged heartbeat, the timeout from the last
+/// one received.
+#[derive(Debug, Clone, Copy)]
+struct ModelParameters {
+    lease: u8,
+    timeout: u8,
+    mistake: Option<QuorumBug>,
+    /// A node may shut down cleanly, and give up its vote.
+    promises: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum QuorumBug {
+    /// From `Pair` to `Majority` in one step.
+    NoTransit,
+    /// A witness that was restarted calls a node dead at once.
+    Forgetful,
+    /// A standby does not wait for the lease in the store to expire.
+    Blind,
+    /// An active node treats a failed store write as a lease renewal.
+    Late,
+    /// A node leaves a transitional rule before its peer has acknowledged it.
+    Unconfirmed,
+    /// A node that has given up its vote still takes over on a timeout.
+    BrokenPromise,
+}
+
+/// The `lead` of a node that has not heard its peer since its start.
+const UNHEARD: i8 = -2;
+
+const CORRECT: ModelParameters = ModelParameters { lease: 2, timeout: 3, mistake: None, promises: false };
+/// Giving up votes at shutdown multiplies the states, so separate tests in the full tier cover it.
+const WITH_PROMISES: ModelParameters = ModelParameters { promises: true, ..CORRECT };
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct QuorumModelNode {
+    holds: bool,
+    /// This node's rule number. `lead` is how far ahead the peer's was in its last heartbeat.
+    number: u8,
+    lead: i8,
+    /// The other node has confirmed that it knows this node's number.
+    confirmed: bool,
+    /// Whether this node has given up its vote (persisted). `spared` means that the peer has, so this node needs no
+    /// lease.
+    spares: bool,
+    spared: bool,
+    /// Ages in ticks: of the peer's last heartbeat, and of our latest heartbeats acknowledged by the peer and by the
+    /// witness.
+    heard: u8,
+    by_node: u8,
+    by_witness: u8,
+}
+
+/// The invariant is violated: both nodes hold the group.
+#[derive(Debug, PartialEq, Eq)]
+struct BothActive;
+
+impl QuorumModelNode {
+    fn pair(game: ModelParameters) -> [QuorumModelNode; 2] {
+        let node = QuorumModelNode { lead: 0, by_node: 0, ..QuorumModelNode::started(0, false, game) };
+        [true, false].map(|holds| QuorumModelNode { holds, ..node })
+    }
+
+    /// A node that knows only what is on its disk.
+    fn started(number: u8, spares: bool, ModelParameters { lease, .. }: ModelParameters) -> QuorumModelNode {
+        let (holds, confirmed, spared) = (false, false, false);
+        QuorumModelNode {
+            holds,
+            number,
+            lead: UNHEARD,
+            confirmed,
+            spares,
+            spared,
+            heard: 0,
+            by_node: lease,
+            by_witness: lease,
+        }
+    }
+
+    /// The rule numbers of this node and its peer, offset by one cycle to avoid underflow.
+    fn numbers(self) -> (u64, Option<u64>) {
+        let number = u64::from(self.number) + 4;
+        (number, number.checked_add_signed(self.lead.into()).filter(|_| self.lead != UNHEARD))
+    }
+
+    fn rule(self) -> QuorumRule {
+        let (number, theirs) = self.numbers();
+        QuorumRule::in_force(number, theirs)
+    }
+
+    fn older(self, game @ ModelParameters { lease, timeout: patience, .. }: ModelParameters) -> QuorumModelNode {
+        let (by_node, by_witness) = ((self.by_node + 1).min(lease), (self.by_witness + 1).min(lease));
+        let node = QuorumModelNode { heard: (self.heard + 1).min(patience), by_node, by_witness, ..self };
+        QuorumModelNode { holds: node.holds && node.is_leased(game), ..node }
+    }
+
+    fn is_leased(self, game: ModelParameters) -> bool {
+        let from = self.rule().lease_from(Reverse(self.by_node), Reverse(self.by_witness));
+        self.spared || from.is_none_or(|Reverse(age)| age < game.lease)
+    }
+
+    /// Receives the peer's heartbeat. If both nodes hold the group, the second one yields.
+    fn hear(&mut self, other: QuorumModelNode, second: bool, game: ModelParameters) {
+        let lead = (other.number + 4 - self.number) % 4;
+        assert!(lead != 2 || game.mistake == Some(QuorumBug::NoTransit), "two steps apart: {self:?} {other:?}");
+        (self.lead, self.heard) = ([0, 1, 0, -1][usize::from(lead)], 0);
+        let knows = other.numbers().1.is_some_and(|known| known % 4 == u64::from(self.number));
+        self.confirmed = QuorumRule::of(self.number.into()).is_transition() && (self.confirmed || knows);
+        self.spares &= other.heard != 1;
+        if std::mem::take(&mut self.spared) {
+            self.by_node = 0;
+        }
+        self.holds &= !(second && other.holds);
+        self.by_node = if other.holds { self.by_node } else { self.by_node.min(other.heard) };
+        // The heartbeat may have changed the rule, and the core checks the lease after each input.
+        self.holds &= self.is_leased(game);
+    }
+
+    /// Steps to the next rule, assuming whichever witness health allows a step.
+    fn step(self, game: ModelParameters) -> Option<QuorumModelNode> {
+        let (number, theirs) = self.numbers();
+        let may_step = self.confirmed || game.mistake == Some(QuorumBug::Unconfirmed);
+        let theirs = theirs.filter(|theirs| may_step || !QuorumRule::awaits_confirmation(number, *theirs))?;
+        let next = [true, false].into_iter().find_map(|works| QuorumRule::step(number, (theirs, theirs), works));
+        let next = (next.filter(|_| self.by_node < game.lease)? % 4) as u8;
+        Some(match game.mistake {
+            Some(QuorumBug::NoTransit) => QuorumModelNode { number: (next + 1) % 4, lead: 0, ..self },
+            _ => QuorumModelNode { number: next, lead: self.lead - 1, confirmed: false, ..self },
+        })
+    }
+
+    fn take(self, other: QuorumModelNode, game: ModelParameters) -> Result<QuorumModelNode, BothActive> {
+        if self.spares && self.rule() != QuorumRule::Pair && game.mistake != Some(QuorumBug::BrokenPromise) {
+            return Ok(self);
+        }
+        let excused = self.rule() == QuorumRule::Pair && other.rule() == QuorumRule::Pair;
+        if other.holds && !excused { Err(BothActive) } else { Ok(QuorumModelNode { holds: true, ..self }) }
+    }
+
+    /// The transitions that do not involve the witness. The flag means that the node restarted and kept only its
+    /// persisted state.
+    fn alone(
+        nodes: [QuorumModelNode; 2],
+        me: usize,
+        game: ModelParameters,
+    ) -> impl Iterator<Item = ([QuorumModelNode; 2], bool)> {
+        let (node, other) = (nodes[me], nodes[1 - me]);
+        let crashed = QuorumModelNode::started(node.number, node.spares, game);
+        // The node shuts down cleanly, gives up its vote to the peer, and starts again.
+        let left = [QuorumModelNode { spares: true, ..crashed }, QuorumModelNode { spared: true, heard: 1, ..other }];
+        let both_majority = [node, other].iter().all(|node| node.rule() == QuorumRule::Majority);
+        let left = (game.promises && both_majority && !node.holds && !other.spares && other.heard == 0)
+            .then_some((left, true));
+        let given = [QuorumModelNode { holds: false, ..node }, QuorumModelNode { holds: true, by_node: 0, ..other }];
+        let given = (node.holds && node.heard == 0 && other.heard == 0).then_some((given, false));
+        // The node abandons a rule change that was persisted too late, and crashes before it has restored the previous
+        // number.
+        let abandoned = QuorumModelNode { by_node: 0, ..node }
+            .step(game)
+            .filter(|next| QuorumRule::of(next.number.into()).is_transition());
+        let abandoned = abandoned.map(|next| ([QuorumModelNode { number: next.number, ..crashed }, other], true));
+        let stepped = node.step(game).map(|node| ([node, other], false));
+        let all = [stepped, Some(([crashed, other], true)), abandoned, given, left];
+        all.into_iter()
+            .flatten()
+            .map(move |([node, other], crashed)| (if me == 0 { [node, other] } else { [other, node] }, crashed))
+    }
+}
+
+/// Returns every reachable state. `steps` appends the successors of a state.
+fn explore<S: Ord + Copy>(
+    start: S,
+    steps: impl Fn(S, &mut Vec<S>) -> Result<(), BothActive>,
+) -> Result<BTreeSet<S>, BothActive> {
+    let (mut seen, mut open, mut next) = (BTreeSet::from([start]), VecDeque::from([start]), Vec::new());
+    while let Some(state) = open.pop_front() {
+        steps(state, &mut next)?;
+        next.sort_unstable();
+        next.dedup();
+        open.extend(next.drain(..).filter(|state| seen.insert(*state)));
+    }
+    Ok(seen)
+}
+
+/// Whether a failover has happened. Tests check this because a rule that never fails over would be trivially safe.
+fn was_taken([_, node]: [QuorumModelNode; 2], game: ModelParameters) -> bool {
+    node.holds && node.rule() == QuorumRule::Majority && node.heard == game.timeout && node.by_witness == 0
+}
+
+fn mistaken(mistakes: &[QuorumBug]) -> impl Iterator<Item = ModelParameters> {
+    let long = ModelParameters { lease: CORRECT.timeout + 1, ..CORRECT };
+    let common = [QuorumBug::Unconfirmed, QuorumBug::BrokenPromise].iter();
+    mistakes
+        .iter()
+        .chain(common)
+        .map(|mistake| ModelParameters {
+            mistake: Some(*mistake),
+            promises: *mistake == QuorumBug::BrokenPromise,
+            ..CORRECT
+        })
+        .chain([long])
+}

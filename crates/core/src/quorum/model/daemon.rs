@@ -1,0 +1,123 @@
+//! The quorum model with a witness daemon.
+
+use super::{
+    BothActive, CORRECT, ModelParameters, QuorumBug, QuorumModelNode, WITH_PROMISES, explore, mistaken, was_taken,
+};
+use crate::quorum::ballot::{Ballot, VoterView};
+use crate::quorum::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct WitnessModelState {
+    nodes: [QuorumModelNode; 2],
+    /// For each node, whether the witness's latest reply excludes its peer.
+    seconded: [bool; 2],
+    ballot: Ballot,
+    /// For each node, the ticks since the witness received its last heartbeat.
+    heard: [u8; 2],
+}
+
+fn seat(node: usize) -> NodeIndex {
+    NodeIndex(node as u8)
+}
+
+impl WitnessModelState {
+    /// Delivers to the witness the vote of a node that has had no heartbeat from its peer for `silent` ticks.
+    fn witness_hears(&mut self, me: usize, silent: u8, moves: bool, game: ModelParameters) {
+        self.heard[me] = 0;
+        let misses = if silent >= game.timeout { seat(1 - me).bit() } else { 0 };
+        let motion = moves.then_some(ExclusionRequest { against: seat(1 - me), cause: ExclusionCause::Silence });
+        let ticks = |count: u8| Duration::from_secs(count.into());
+        let voter = |node: usize, word| VoterView {
+            seat: seat(node),
+            silence: ticks(self.heard[node]),
+            timeout: ticks(game.timeout),
+            vote: word,
+        };
+        self.ballot.update(
+            voter(me, Some(Vote { misses, exclusion_request: motion, ..Vote::default() })),
+            voter(1 - me, None),
+        );
+    }
+
+    /// Advances one tick. `passes` has a delivery bit for each of the six directions; messages carry the state from the
+    /// start of the tick.
+    fn tick(self, passes: u8, game: ModelParameters) -> WitnessModelState {
+        let heard = self.heard.map(|age| (age + 1).min(game.timeout));
+        let before = WitnessModelState { nodes: self.nodes.map(|node| node.older(game)), heard, ..self };
+        let mut next = before;
+        for me in 0..2 {
+            let passes = |way: usize| passes >> (2 * way + me) & 1 == 1;
+            if passes(0) {
+                next.nodes[me].hear(before.nodes[1 - me], me == 1, game);
+            }
+            if passes(1) {
+                next.seconded[me] = next.ballot.out == Some(seat(1 - me));
+                if next.ballot.out != Some(seat(me)) {
+                    next.nodes[me].by_witness = next.nodes[me].by_witness.min(before.heard[me]);
+                }
+            }
+            if passes(2) {
+                next.witness_hears(me, before.nodes[me].heard, false, game);
+            }
+        }
+        next
+    }
+
+    fn steps(self, game: ModelParameters, next: &mut Vec<WitnessModelState>) -> Result<(), BothActive> {
+        next.extend((0..64).map(|passes| self.tick(passes, game)));
+        for (me, node) in self.nodes.into_iter().enumerate() {
+            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, game) {
+                let mut state = WitnessModelState { nodes, ..self };
+                state.seconded[me] &= !crashed;
+                next.push(state);
+            }
+            if node.heard < game.timeout {
+                continue;
+            }
+            let mut asked = self;
+            asked.witness_hears(me, node.heard, true, game);
+            if asked.ballot.out == Some(seat(1 - me)) {
+                (asked.seconded[me], asked.nodes[me].by_witness) = (true, 0);
+                next.push(asked);
+            }
+            if !node.holds && node.rule().allows_failover(self.seconded[me] && node.by_witness < game.lease) {
+                let mut state = self;
+                state.nodes[me] = node.take(self.nodes[1 - me], game)?;
+                next.push(state);
+            }
+        }
+        let age = if game.mistake == Some(QuorumBug::Forgetful) { game.timeout } else { 0 };
+        next.push(WitnessModelState { ballot: Ballot::default(), heard: [age; 2], ..self });
+        Ok(())
+    }
+}
+
+fn play(game: ModelParameters) -> Result<BTreeSet<WitnessModelState>, BothActive> {
+    let start = WitnessModelState {
+        nodes: QuorumModelNode::pair(game),
+        seconded: [false; 2],
+        ballot: Ballot::default(),
+        heard: [0; 2],
+    };
+    explore(start, |state, next| state.steps(game, next))
+}
+
+#[test]
+fn witness_daemon_prevents_split_brain_despite_loss_and_crashes() {
+    let states = play(CORRECT).unwrap_or_default();
+    assert!(!states.is_empty(), "two nodes hold the group");
+    assert!(states.iter().any(|state| state.seconded[1] && was_taken(state.nodes, CORRECT)));
+}
+
+#[test]
+fn each_deliberate_mistake_of_a_machine_is_found() {
+    mistaken(&[QuorumBug::NoTransit, QuorumBug::Forgetful]).for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+}
+
+#[test]
+fn promises_make_no_second_holder() {
+    let states = play(WITH_PROMISES).unwrap_or_default();
+    assert!(states.iter().any(|state| state.nodes[0].spared && state.nodes[0].holds));
+}

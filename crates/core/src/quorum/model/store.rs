@@ -1,0 +1,139 @@
+//! The quorum model with a witness store, which has no clock and holds only numbered entries.
+
+use super::{
+    BothActive, CORRECT, ModelParameters, QuorumBug, QuorumModelNode, WITH_PROMISES, explore, mistaken, was_taken,
+};
+use crate::api::network::EntryOrigin;
+use crate::quorum::store_view::{StoreIntent, StoreView};
+use crate::quorum::vote::{QuorumRule, StoreHead};
+use crate::time::Moment;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Entry numbers and times are relative to these constants, to keep the state space finite.
+const NEWEST: u64 = 10;
+const NOW: Moment = Moment(100_000_000_000);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct StoreModelState {
+    nodes: [QuorumModelNode; 2],
+    views: [CompactStoreView; 2],
+}
+
+/// A compact `StoreView`: how many entries a node is behind, and how many ticks ago it last found a new one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CompactStoreView {
+    behind: u8,
+    moved: u8,
+}
+
+fn newest(number: u64) -> StoreHead {
+    StoreHead { identity: 1, number }
+}
+
+fn ticks(count: u8) -> Duration {
+    Duration::from_secs(count.into())
+}
+
+impl CompactStoreView {
+    fn row(self) -> StoreView {
+        StoreView {
+            newest: Some(newest(NEWEST - u64::from(self.behind))),
+            moved: NOW - ticks(self.moved),
+            ..StoreView::default()
+        }
+    }
+
+    fn of(row: &StoreView, newest: u64) -> CompactStoreView {
+        let behind = row.newest.map_or(2, |known| (newest - known.number).min(2));
+        CompactStoreView { behind: behind as u8, moved: NOW.since(row.moved).as_secs() as u8 }
+    }
+}
+
+impl StoreModelState {
+    fn tick(self, passes: u8, game: ModelParameters) -> StoreModelState {
+        let views = self.views.map(|view| CompactStoreView { moved: (view.moved + 1).min(game.timeout), ..view });
+        let before = StoreModelState { nodes: self.nodes.map(|node| node.older(game)), views };
+        let mut next = before;
+        for me in (0..2).filter(|me| passes >> me & 1 == 1) {
+            next.nodes[me].hear(before.nodes[1 - me], me == 1, game);
+            let mut row = views[me].row();
+            views[1 - me].row().newest.into_iter().for_each(|theirs| row.adopt_announced(theirs));
+            next.views[me] = CompactStoreView::of(&row, NEWEST);
+        }
+        next
+    }
+
+    /// Makes a store request whose response may be `lost`. The flag says whether the node believes that it created the
+    /// entry.
+    fn ask(mut self, me: usize, purpose: StoreIntent, lost: bool) -> (StoreModelState, bool) {
+        let mut row = self.views[me].row();
+        let created = row.next(purpose, false).is_some_and(|creation| creation.number > NEWEST);
+        let (number, made) =
+            if created { (NEWEST + 1, EntryOrigin::AsAsked) } else { (NEWEST, EntryOrigin::Otherwise) };
+        let ours = !lost && row.apply_response(purpose, newest(number), made, NOW);
+        (self.views[me], self.views[1 - me]) =
+            (CompactStoreView::of(&row, number), CompactStoreView::of(&self.views[1 - me].row(), number));
+        self.nodes[me].by_witness = if ours { 0 } else { self.nodes[me].by_witness };
+        (self, ours)
+    }
+
+    fn steps(self, game: ModelParameters, next: &mut Vec<StoreModelState>) -> Result<(), BothActive> {
+        next.extend((0..4).map(|passes| self.tick(passes, game)));
+        for (me, node) in self.nodes.into_iter().enumerate() {
+            for (nodes, crashed) in QuorumModelNode::alone(self.nodes, me, game) {
+                let mut state = StoreModelState { nodes, ..self };
+                state.views[me] = if crashed { CompactStoreView { behind: 2, moved: 0 } } else { state.views[me] };
+                next.push(state);
+            }
+            next.push(self.ask(me, StoreIntent::Look, false).0);
+            let majority = node.rule() == QuorumRule::Majority;
+            if node.holds && majority {
+                next.extend([false, true].map(|lost| self.ask(me, StoreIntent::Renew, lost).0));
+            }
+            if node.holds && majority && game.mistake == Some(QuorumBug::Late) {
+                let mut state = self;
+                state.nodes[me].by_witness = 0;
+                next.push(state);
+            }
+            let quiet =
+                self.views[me].row().is_quiet(ticks(game.timeout), NOW) || game.mistake == Some(QuorumBug::Blind);
+            if !node.holds && node.heard >= game.timeout {
+                let (mut state, won) =
+                    if majority && quiet { self.ask(me, StoreIntent::Win, false) } else { (self, false) };
+                if node.rule().allows_failover(won) {
+                    state.nodes[me] = state.nodes[me].take(self.nodes[1 - me], game)?;
+                }
+                next.push(state);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn play(game: ModelParameters) -> Result<BTreeSet<StoreModelState>, BothActive> {
+    let start = StoreModelState {
+        nodes: QuorumModelNode::pair(game),
+        views: [CompactStoreView { behind: 0, moved: game.timeout }; 2],
+    };
+    explore(start, |state, next| state.steps(game, next))
+}
+
+#[test]
+fn witness_store_prevents_split_brain_despite_loss_and_crashes() {
+    let states = play(CORRECT).unwrap_or_default();
+    assert!(!states.is_empty(), "two nodes hold the group");
+    assert!(states.iter().any(|state| was_taken(state.nodes, CORRECT)));
+}
+
+#[test]
+fn each_deliberate_mistake_of_a_folder_is_found() {
+    mistaken(&[QuorumBug::NoTransit, QuorumBug::Blind, QuorumBug::Late])
+        .for_each(|game| assert!(play(game).is_err(), "{game:?}"));
+}
+
+#[test]
+fn promises_make_no_second_holder() {
+    let states = play(WITH_PROMISES).unwrap_or_default();
+    assert!(states.iter().any(|state| state.nodes[0].spared && state.nodes[0].holds));
+}

@@ -1,0 +1,117 @@
+//! A node's view of the witness store, which votes through consecutively numbered entries.
+//!
+//! Each entry can be created only once, and the node that creates it gets a lease. See store_requests.rs for when requests are
+//! made.
+
+use crate::api::network::{EntryOrigin, NewStoreEntry};
+use crate::quorum::vote::StoreHead;
+use crate::time::Moment;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct StoreView {
+    pub(super) newest: Option<StoreHead>,
+    /// When this node last found an entry that it had not created and the peer had not announced. The peer's lease may
+    /// have started as late as this.
+    pub(super) moved: Moment,
+    /// Whether the latest entry excludes this node.
+    pub(super) barred: bool,
+    /// Whether this node has created an entry that excludes the peer, and the peer has created none since.
+    pub(super) won: bool,
+    /// The request in progress. `asked_at` is when the latest request was sent.
+    pub(super) asked: Option<StoreIntent>,
+    pub(super) asked_at: Option<Moment>,
+    /// The highest entry number known when the request was sent. A lower number in the response means that the store
+    /// has lost writes.
+    #[serde(default)]
+    pub(super) floor: u64,
+    /// The entry number that the store was rolled back to. `newest` is kept, so that both nodes still compete for the
+    /// same next entry.
+    #[serde(default)]
+    pub(super) rolled_back: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum StoreIntent {
+    Look,
+    /// The active node renews its lease.
+    Renew,
+    /// A standby excludes its peer, in order to take over.
+    Win,
+    /// A node closes the gap in a store that was rolled back. That gives it no lease.
+    Repair,
+}
+
+impl StoreView {
+    /// Whether no lease of the peer can have started within the given time.
+    pub(super) fn is_quiet(&self, patience: Duration, now: Moment) -> bool {
+        self.newest.is_some() && now.since(self.moved) >= patience
+    }
+
+    /// The entry to create for an operation. `taken` means that this node runs groups that failed over from the peer.
+    pub(super) fn next(&self, purpose: StoreIntent, taken: bool) -> Option<NewStoreEntry> {
+        let number = self.newest?.number.checked_add(1)?;
+        match purpose {
+            StoreIntent::Win => Some(NewStoreEntry { number, out: true }),
+            StoreIntent::Repair => Some(NewStoreEntry { number, out: false }),
+            StoreIntent::Renew if !self.barred => Some(NewStoreEntry { number, out: self.won || taken }),
+            StoreIntent::Renew | StoreIntent::Look => None,
+        }
+    }
+
+    /// Applies the store's response. Returns true if this node created the entry and so has a lease.
+    pub(super) fn apply_response(
+        &mut self,
+        purpose: StoreIntent,
+        newest: StoreHead,
+        made: EntryOrigin,
+        now: Moment,
+    ) -> bool {
+        if self.newest.is_some_and(|known| known.identity == newest.identity) && newest.number < self.floor {
+            if self.rolled_back.replace(newest.number) != Some(newest.number) {
+                (self.moved, self.won) = (now, false);
+            }
+            return false;
+        }
+        let before = self.newest.replace(newest);
+        self.rolled_back = None;
+        if made == EntryOrigin::AsAsked
+            && purpose != StoreIntent::Repair
+            && before.is_some_and(|before| before.identity == newest.identity)
+        {
+            (self.barred, self.won) = (false, self.won || purpose == StoreIntent::Win);
+            return true;
+        }
+        if before != Some(newest) {
+            (self.moved, self.barred, self.won) = (now, true, false);
+        }
+        // Never set `barred` for a known entry: once the peer has announced it in a heartbeat, it no longer excludes
+        // this node.
+        self.barred &= made == EntryOrigin::Against;
+        false
+    }
+
+    /// Adopts the entry announced in the peer's heartbeat. `moved` stays: the entry predates the heartbeat, so the
+    /// heartbeat timeout covers its lease.
+    pub(super) fn adopt_announced(&mut self, theirs: StoreHead) {
+        if self.newest.is_some_and(|ours| ours.identity == theirs.identity && ours.number <= theirs.number) {
+            self.won &= self.newest == Some(theirs);
+            (self.newest, self.barred) = (Some(theirs), false);
+        }
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn a_store_that_was_rolled_back_gives_no_lease_and_no_number_twice() {
+    let mut row = StoreView { newest: Some(StoreHead { identity: 1, number: 5 }), floor: 5, ..StoreView::default() };
+    assert!(!row.apply_response(
+        StoreIntent::Renew,
+        StoreHead { identity: 1, number: 2 },
+        EntryOrigin::AsAsked,
+        Moment::default()
+    ));
+    assert_eq!(row.rolled_back, Some(2));
+    assert_eq!(row.next(StoreIntent::Win, false), Some(NewStoreEntry { number: 6, out: true }));
+}

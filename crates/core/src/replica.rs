@@ -1,0 +1,180 @@
+//! This node's state for each group with replicated data (decision 43).
+//!
+//! See grant.rs for the write grant and the other types that the nodes exchange.
+
+pub mod data;
+mod eligibility;
+pub mod grant;
+pub(crate) mod grant_state;
+mod health;
+#[cfg(test)]
+mod model;
+mod promotion;
+mod report;
+mod requests;
+mod roles;
+
+use crate::api::input::RequestId;
+use crate::peer::Peer;
+use crate::quorum::vote::NodeIndex;
+use crate::replica::data::{DataState, DetailKind, ReplicaDetail, ReplicaFacts, ReplicaReport};
+use crate::replica::grant::{
+    GrantAnnouncement, GrantRecord, GrantRecords, GrantTerm, ReplicaInstruction, ReplicaSettings, SyncState,
+};
+use crate::time::Moment;
+use grant_state::GrantState;
+use serde::{Deserialize, Serialize};
+
+/// The local side of one replicated data set, whether it is currently the primary or the replica.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LocalReplica {
+    settings: ReplicaSettings,
+    #[serde(rename = "standing")]
+    grant: GrantState,
+    /// When the persisted grant record last changed.
+    changed: Moment,
+    /// The witness's identity and the latest term that it has reported.
+    answer: Option<(u32, GrantTerm)>,
+    /// The earliest time of the next grant request to the witness store; the maximum while one is in progress.
+    folder: Option<Moment>,
+    /// The latest instruction to the hands process. `None` until one has been sent.
+    #[serde(rename = "steer")]
+    instruction: Option<ReplicaInstruction>,
+    serials: u64,
+    seen: ObservedReplica,
+    /// Requests from replication handlers (such as DRBD's fence-peer) that wait for the write grant, with their
+    /// deadlines.
+    handlers: Vec<(RequestId, Moment)>,
+    /// The operator's override, while a forced takeover is in progress.
+    #[serde(rename = "leave")]
+    grant_override: Option<GrantOverride>,
+    /// Whether the switch to standalone has been reported.
+    told_alone: bool,
+    /// Whether this daemon has seen the local data as primary or in sync. If so, no power failure can have truncated
+    /// the log unnoticed.
+    #[serde(default)]
+    verified: bool,
+    /// When the nodes began to compare their data. Set only while neither holds the group.
+    #[serde(default)]
+    comparing_since: Option<Moment>,
+}
+
+/// The state of the local replica, as last reported by the hands process.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct ObservedReplica {
+    writes: bool,
+    /// The sync state, with the serial number of the instruction after which it was observed.
+    fit: Option<(u64, SyncState)>,
+    trouble: Option<String>,
+    #[serde(default)]
+    facts: Option<ReplicaFacts>,
+    /// When the step in `facts` last changed.
+    #[serde(default)]
+    step_since: Option<Moment>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum GrantOverride {
+    /// The operator confirms that the peer is powered off.
+    Off,
+    /// The operator accepts losing any writes that the peer committed standalone.
+    Loss,
+}
+
+/// Progress of persisting the grant records. Until they are written, no primary starts or goes standalone, and the
+/// records do not change.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) enum GrantPersistence {
+    /// The state at startup. The previous hands process may have written the records after this daemon read them, so
+    /// they are written again.
+    #[default]
+    Unconfirmed,
+    Writing(GrantRecords),
+    Written,
+}
+
+impl LocalReplica {
+    pub(crate) fn new(settings: ReplicaSettings, me: NodeIndex, records: &GrantRecords, now: Moment) -> LocalReplica {
+        LocalReplica {
+            settings,
+            grant: GrantState::booted(me, records.get(&settings.id).copied().unwrap_or(GrantRecord::UNKNOWN)),
+            changed: now,
+            answer: None,
+            folder: None,
+            instruction: None,
+            serials: 0,
+            seen: ObservedReplica::default(),
+            handlers: Vec::new(),
+            grant_override: None,
+            told_alone: false,
+            verified: false,
+            comparing_since: None,
+        }
+    }
+
+    pub(crate) fn announcement(&self) -> GrantAnnouncement {
+        self.grant.announcement(self.settings.id)
+    }
+
+    /// The report for this node's heartbeat.
+    pub(crate) fn report(&self) -> Option<ReplicaReport> {
+        self.settings.reports.then(|| ReplicaReport {
+            copy: self.settings.id,
+            primary: self.seen.writes,
+            data: self.data(),
+            detail: self
+                .seen
+                .facts
+                .as_ref()
+                .and_then(|facts| facts.main_detail().or(facts.details.first()))
+                .map(ReplicaDetail::shortened),
+        })
+    }
+
+    /// The report of a peer that is alive.
+    fn report_of<'a>(&self, peer: &'a Peer) -> Option<&'a ReplicaReport> {
+        self.announcement_of(peer)?;
+        peer.incarnation.beat.as_ref()?.replicas.iter().find(|report| report.copy == self.settings.id)
+    }
+
+    fn data(&self) -> Option<DataState> {
+        self.seen.facts.as_ref().map(|facts| facts.data)
+    }
+
+    fn is_origin(&self) -> bool {
+        self.data().is_some_and(|data| data.origin)
+    }
+
+    fn detail(&self, kind: DetailKind) -> Option<&str> {
+        self.seen.facts.as_ref()?.text(kind)
+    }
+
+    pub(crate) fn lose_hands(&mut self) {
+        (self.instruction, self.folder, self.seen) = (None, None, ObservedReplica::default());
+    }
+
+    fn term(&self) -> GrantTerm {
+        self.grant.record.term
+    }
+
+    /// The grant state in the peer's last heartbeat, even if the peer is dead.
+    fn last_announcement(&self, peer: &Peer) -> Option<GrantAnnouncement> {
+        let beat = peer.incarnation.beat.as_ref()?;
+        beat.copies
+            .iter()
+            .find(|word| word.replica == self.settings.id && word.term.number < GrantTerm::NUMBER_MAX)
+            .copied()
+    }
+
+    /// The peer's grant state, if the peer is alive and its heartbeats are proven not to be replayed.
+    fn announcement_of(&self, peer: &Peer) -> Option<GrantAnnouncement> {
+        if peer.is_alive() && peer.incarnation.proof.given { self.last_announcement(peer) } else { None }
+    }
+
+    /// Whether write grants are bypassed: `alone=yes` is set and the peer (an older version or Heartbeat) does not
+    /// support them.
+    fn bypasses_grants(&self, peer: &Peer) -> bool {
+        let speaks = peer.is_legacy() || peer.is_alive() && peer.incarnation.beat.is_some();
+        self.settings.risk && speaks && self.last_announcement(peer).is_none()
+    }
+}

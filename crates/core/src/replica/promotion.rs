@@ -1,0 +1,153 @@
+//! Compares the data of both nodes before a promotion, where the write grant alone cannot be trusted: no term is recorded, or this
+//! node has just started and its disk may have lost the end of the log. A comparison never replaces the grant.
+//! See data.rs for how two data states are ordered.
+
+use super::{GrantOverride, LocalReplica};
+use crate::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
+use crate::cluster::Cluster;
+use crate::message::beat::Fitness;
+use crate::peer::Peer;
+use crate::replica::data::{DataComparison, DetailKind};
+use crate::replica::grant::GrantRequest;
+use std::time::Duration;
+
+/// A database that starts at boot reports its position, or its crash recovery, within this time.
+const POSITION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout while either node reports a step, such as crash recovery.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// The consequence of a comparison for this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PromotionDecision {
+    /// The write grant and the home node decide.
+    AsUsual,
+    /// This node may ask for the first term, even if it is not the home node.
+    Preferred,
+    /// Wait: a node has not reported its log position yet.
+    Pending,
+    Refused(PromotionObjection),
+}
+
+/// The reason why the data of this node must not be promoted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum PromotionObjection {
+    PeerIsAhead,
+    Diverged,
+    NotComparable,
+}
+
+impl PromotionObjection {
+    pub(super) fn explain(self, peer: &Peer) -> String {
+        let peer = &peer.name;
+        let choose = format!("run this on the node whose data you want to keep: {AcceptLoss}");
+        match self {
+            PromotionObjection::PeerIsAhead => {
+                format!("{peer} has newer data and must be promoted; see `{ShowStatus}` there")
+            }
+            PromotionObjection::Diverged => {
+                format!("this node and {peer} have different databases or histories; {choose}")
+            }
+            PromotionObjection::NotComparable => format!(
+                "cannot tell whether this node or {peer} has the latest commits; start the database on both \
+                 nodes, or {choose}"
+            ),
+        }
+    }
+}
+
+impl Cluster {
+    pub(super) fn promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
+        // A request for the grant cannot be withdrawn.
+        let decided =
+            copy.grant.record.asks != GrantRequest::Nobody || copy.grant_override == Some(GrantOverride::Loss);
+        if decided || !self.is_comparing(index, copy, peer) {
+            PromotionDecision::AsUsual
+        } else if copy.term().number == 0 {
+            self.first_promotion(copy, peer)
+        } else {
+            self.later_promotion(index, copy, peer)
+        }
+    }
+
+    pub(super) fn is_comparing(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> bool {
+        let group = &self.groups[index];
+        copy.settings.reports
+            && group.is_free()
+            && !peer.holds(group.settings.id)
+            && copy.announcement_of(peer).is_some()
+    }
+
+    /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
+    /// were lost.
+    fn first_promotion(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
+        let is_earlier_version = copy.report_of(peer).is_none();
+        let peer_has_term = copy.announcement_of(peer).is_some_and(|word| word.term.number > 0);
+        if peer_has_term || is_earlier_version && (copy.is_origin() || copy.settings.risk) {
+            return PromotionDecision::AsUsual;
+        }
+        match copy.compare(peer, false) {
+            DataComparison::Ahead => PromotionDecision::Preferred,
+            DataComparison::Equal => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
+            DataComparison::Unknown => PromotionDecision::Refused(PromotionObjection::NotComparable),
+        }
+    }
+
+    fn later_promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
+        let Some(report) = copy.report_of(peer) else { return PromotionDecision::AsUsual };
+        let in_sync = copy.grant.arbiter().is_some();
+        // After replication is set up again, the grant record still describes the previous data.
+        let new_setup = report.data.is_some_and(|data| data.origin) || copy.is_origin() && in_sync;
+        // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
+        // never committed.
+        let fitness = peer.claim(self.groups[index].settings.id).map(|claim| claim.fitness);
+        let peer_is_out = peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
+        match copy.compare(peer, true) {
+            DataComparison::Behind if new_setup => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            _ if copy.grant.has_grant() && !copy.verified && !peer_is_out => self.promotion_with_grant(copy, peer),
+            _ if copy.verified || !in_sync => PromotionDecision::AsUsual,
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            _ if peer_is_out => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
+            DataComparison::Ahead | DataComparison::Equal | DataComparison::Unknown => PromotionDecision::AsUsual,
+        }
+    }
+
+    /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
+    /// too rare to wait for the peer's crash recovery.
+    fn promotion_with_grant(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
+        let may_be_ahead = copy.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
+        let is_open = || copy.comparing_since.is_none_or(|since| !self.clock.due(since + POSITION_TIMEOUT));
+        if copy.has_lost_its_log_tail(peer) {
+            PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
+        } else if may_be_ahead && copy.compare(peer, true) == DataComparison::Unknown && is_open() {
+            PromotionDecision::Pending
+        } else {
+            PromotionDecision::AsUsual
+        }
+    }
+
+    fn expects_position(&self, copy: &LocalReplica, peer: &Peer) -> bool {
+        let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
+        let recovers =
+            copy.detail(DetailKind::Step).is_some() || theirs.is_some_and(|detail| detail.kind == DetailKind::Step);
+        let timeout = if recovers { RECOVERY_TIMEOUT } else { POSITION_TIMEOUT };
+        copy.comparing_since.is_none_or(|since| !self.clock.due(since + timeout))
+    }
+}
+
+impl LocalReplica {
+    /// Whether the peer has all of the local log and more. If so, the peer is not stale, whatever the grant says.
+    pub(super) fn has_lost_its_log_tail(&self, peer: &Peer) -> bool {
+        let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
+        both.is_some_and(|(ours, theirs)| theirs.extends(&ours))
+    }
+
+    fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
+        let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
+        both.map_or(DataComparison::Unknown, |(ours, theirs)| ours.compare(&theirs, in_sync))
+    }
+}

@@ -1,0 +1,169 @@
+//! Replica status for operators: the sync state, why the write grant is missing, and what a forced takeover may lose.
+
+use super::promotion::PromotionDecision;
+use super::requests::GRANT_RESPONSE_TIMEOUT;
+use super::{GrantPersistence, LocalReplica};
+use crate::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, TakeoverNow};
+use crate::api::output::{Event, ReplicationChange};
+use crate::cluster::Cluster;
+use crate::message::beat::Fitness;
+use crate::node::progress::asked_at;
+use crate::peer::Peer;
+use crate::replica::grant::{GrantArbiter, GrantRequest, SyncState};
+use crate::status::ReplicationStatus;
+
+impl Cluster {
+    pub(super) fn emit_replica_event(&mut self, index: usize, change: ReplicationChange) {
+        let Some((copy, peer)) = self.replica(index) else { return };
+        let (group, node, number) = (&self.groups[index], peer.name.clone(), copy.term().number);
+        // Every move leaves the replica briefly out of sync. The move has been reported, so raise no alarm.
+        let moved = self.clock.now.since(group.explanation.since) < GRANT_RESPONSE_TIMEOUT * 2;
+        let change = if change == ReplicationChange::Alone && moved { ReplicationChange::Began } else { change };
+        self.emit(Event::Replication {
+            group: group.settings.id,
+            key: group.settings.key.clone(),
+            node,
+            number,
+            change,
+        });
+    }
+
+    /// Explains why the local data are too stale for this node to get the write grant.
+    pub(crate) fn why_replica_is_stale(&self, index: usize) -> Option<String> {
+        if !self.is_replica_stale(index) {
+            return None;
+        }
+        let (copy, peer) = self.replica(index)?;
+        let (other, serves) = (&peer.name, peer.holds(self.groups[index].settings.id));
+        if let PromotionDecision::Refused(objection) = self.promotion(index, copy, peer) {
+            return Some(objection.explain(peer));
+        }
+        let failed = peer.claim(self.groups[index].settings.id).is_some_and(|claim| claim.fitness == Fitness::Failed);
+        if failed && copy.settings.reports {
+            return Some(format!(
+                "only {other} has every commit, and the group failed there; `{ShowStatus}` on {other} shows what to fix"
+            ));
+        }
+        let loses = match copy.last_announcement(peer) {
+            _ if serves => return Some(format!("the replica on this node has not caught up with {other}")),
+            _ if copy.term().number == 0 => {
+                "the replica on this node is not known to have ever been in sync".to_owned()
+            }
+            Some(word) if word.in_sync => format!(
+                "{other} was allowed to write without its replica; the replica on this node was in sync at the \
+                 last contact, so it lacks only writes committed since then"
+            ),
+            _ => format!("the replica on this node is stale: it lacks the writes that {other} committed without it"),
+        };
+        Some(format!("{loses}; bring the service back on {other}, or accept the data loss with: {AcceptLoss}"))
+    }
+
+    /// Explains why the write grant has not arrived. `None` while the delay is still normal.
+    pub(crate) fn why_grant_is_pending(&self, index: usize) -> Option<String> {
+        let (copy, peer) = self.replica(index)?;
+        // An operator's override restarts the timeout, however long the group has already waited.
+        let overridden_at = asked_at(self, index).filter(|_| copy.grant_override.is_some());
+        let since = copy.changed.max(self.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
+        if copy.grant_override.is_some() && !self.clock.due(since + self.deadtime())
+            || !self.clock.due(since + GRANT_RESPONSE_TIMEOUT * 3)
+        {
+            return None;
+        }
+        if !matches!(self.grant_store, GrantPersistence::Written) {
+            return Some(
+                "cannot save the permission to write without the replica: check that the state directory is \
+                 writable and not full"
+                    .to_owned(),
+            );
+        }
+        if self.promotion(index, copy, peer) == PromotionDecision::Pending {
+            return Some(format!(
+                "waiting for the databases here and on {} to start, to promote the one with more data",
+                peer.name
+            ));
+        }
+        self.why_replica_is_stale(index).or_else(|| self.why_grant_is_unanswered(copy, peer))
+    }
+
+    fn why_grant_is_unanswered(&self, copy: &LocalReplica, peer: &Peer) -> Option<String> {
+        let other = &peer.name;
+        let gone_on = format!(
+            "{other} may have committed writes that this node lacks; to continue and lose them, run: \
+                 {AcceptLoss}"
+        );
+        Some(match copy.grant.arbiter()? {
+            _ if copy.grant.record.asks == GrantRequest::Nobody && copy.term().number > 0 => return None,
+            _ if peer.is_alive() && copy.last_announcement(peer).is_none() => {
+                format!(
+                    "{other} does not have this replica configured: use the same haresources, replica script \
+                     and Systole version on both nodes"
+                )
+            }
+            GrantArbiter::Witness(_) => {
+                format!("neither {other} nor the witness has allowed this node to write without its replica; {gone_on}")
+            }
+            _ if peer.is_alive() => {
+                format!("{other} has not allowed this node to write without its replica: check the log on {other}")
+            }
+            GrantArbiter::Fence
+                if copy.last_announcement(peer).is_some_and(|last| copy.grant.fenced(last).is_some()) =>
+            {
+                self.why_not_fenced(peer)?
+            }
+            GrantArbiter::Nobody if copy.term().number > 0 => {
+                format!(
+                    "{other} is unreachable, and there is no witness or fence device to confirm that it is \
+                     down; if you are sure that it is off, run: {TakeoverNow}"
+                )
+            }
+            _ => format!("{other} is unreachable; {gone_on}"),
+        })
+    }
+
+    pub(crate) fn replica_status(&self, index: usize) -> Option<ReplicationStatus> {
+        let (copy, peer) = self.replica(index)?;
+        let (standing, word) = (&copy.grant, copy.announcement_of(peer));
+        let agreed = word.is_some_and(|word| word.term == copy.term());
+        let frozen = !copy.is_standalone() && self.should_go_standalone(index, copy, peer);
+        Some(ReplicationStatus {
+            number: copy.term().number,
+            right: [(standing.has_grant(), &self.settings.me), (standing.is_stale(), &peer.name)]
+                .into_iter()
+                .find_map(|(has, node)| has.then(|| node.clone())),
+            arbiter: standing.arbiter().unwrap_or_else(|| self.arbiter(copy)),
+            agreed,
+            complete: copy.is_in_sync(peer),
+            behind_bytes: copy
+                .seen
+                .fit
+                .and_then(|(_, fit)| if let SyncState::Behind(by) = fit { Some(by) } else { None }),
+            frozen: self.why_grant_is_pending(index).filter(|_| frozen).or_else(|| copy.standalone_failure()),
+            outdated: self.why_replica_is_stale(index),
+            trouble: copy.seen.trouble.clone(),
+            details: Vec::new(),
+            connected: false,
+            blocked: false,
+        })
+    }
+}
+
+impl LocalReplica {
+    /// The error of a primary that has the grant but cannot switch to standalone, so that its commits still wait.
+    fn standalone_failure(&self) -> Option<String> {
+        let is_pending =
+            self.settings.reports && self.seen.writes && self.is_standalone() && self.sync_state().is_none();
+        if is_pending { self.seen.trouble.clone() } else { None }
+    }
+
+    /// Whether both nodes have every commit. A peer with a later term is trusted, because this node may be unable to
+    /// persist that term.
+    pub(super) fn is_in_sync(&self, peer: &Peer) -> bool {
+        match self.announcement_of(peer) {
+            Some(word) if word.term.number > self.term().number && word.term.grant != self.grant.own_grant() => {
+                word.in_sync
+            }
+            Some(word) if word.term == self.term() => self.grant.in_sync || word.in_sync,
+            _ => self.grant.in_sync,
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Records which machines have the service address over time, from their netlink events, on one clock.
+
+use crate::measure::netlink::{address_events, read_changes};
+use crate::measure::priority;
+use crate::namespace::Namespace;
+use crate::stop::timespec;
+use anyhow::{Result, bail};
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fd::{AsFd, OwnedFd};
+use rustix::pipe::{PipeFlags, pipe_with};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// Monitors one address on any number of machines, until dropped.
+#[derive(Debug)]
+pub struct AddressMonitor {
+    inner: Arc<AddressMonitorState>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug)]
+struct AddressMonitorState {
+    address: Ipv4Addr,
+    crowd: BTreeSet<Ipv4Addr>,
+    book: Mutex<AddressEvents>,
+    wake: OwnedFd,
+    asleep: OwnedFd,
+}
+
+#[derive(Debug, Default)]
+struct AddressEvents {
+    sockets: BTreeMap<String, Arc<OwnedFd>>,
+    events: Vec<(Instant, String, bool)>,
+    /// For each machine, the additional addresses that are up, and when each was added.
+    crowds: BTreeMap<String, ExtraAddresses>,
+    trouble: Option<String>,
+    ending: bool,
+}
+
+#[derive(Debug, Default)]
+struct ExtraAddresses {
+    up: BTreeMap<Ipv4Addr, Instant>,
+}
+
+impl AddressMonitor {
+    /// Creates a monitor for `address`.
+    ///
+    /// # Errors
+    /// The pipe or thread cannot be created.
+    pub fn new(address: Ipv4Addr) -> Result<AddressMonitor> {
+        AddressMonitor::with_extra_addresses(address, BTreeSet::new())
+    }
+
+    /// Monitors `address`, and also records when the additional addresses in `crowd` are added.
+    ///
+    /// # Errors
+    /// The pipe or thread cannot be created.
+    pub fn with_extra_addresses(address: Ipv4Addr, crowd: BTreeSet<Ipv4Addr>) -> Result<AddressMonitor> {
+        let (asleep, wake) = pipe_with(PipeFlags::CLOEXEC | PipeFlags::NONBLOCK)?;
+        let inner = Arc::new(AddressMonitorState { address, crowd, book: Mutex::default(), wake, asleep });
+        let worker = Arc::clone(&inner);
+        let thread = std::thread::Builder::new().name("holders".into()).spawn(move || {
+            priority::raise_thread_priority();
+            worker.run();
+        })?;
+        Ok(AddressMonitor { inner, thread: Some(thread) })
+    }
+
+    /// Starts monitoring a machine, which must not have the address yet.
+    pub(crate) fn watch(&self, machine: &str, namespace: &Namespace) -> Result<()> {
+        let socket = namespace.in_network(address_events)?;
+        self.inner.book().sockets.insert(machine.to_owned(), Arc::new(socket));
+        self.inner.nudge();
+        Ok(())
+    }
+
+    /// Records that `machine` lost power at `at`. Closes its socket, which would keep its network namespace alive.
+    pub(crate) fn forget(&self, machine: &str, at: Instant) {
+        let mut book = self.inner.book();
+        book.sockets.remove(machine);
+        book.crowds.remove(machine);
+        // Discard events after the power failure, such as a refresh. Otherwise the machine would appear to hold the
+        // address forever.
+        book.events.retain(|(said, who, _)| who != machine || *said <= at);
+        book.events.push((at, machine.to_owned(), false));
+        drop(book);
+        self.inner.nudge();
+    }
+
+    /// The machines that hold the address now.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn now(&self) -> Result<Vec<String>> {
+        let (mut held, events) = (BTreeMap::new(), self.events()?);
+        for (_, machine, present) in events {
+            held.insert(machine, present);
+        }
+        Ok(held.into_iter().filter(|(_, present)| *present).map(|(machine, _)| machine).collect())
+    }
+
+    /// Returns the total time in the interval during which at least two machines had the address.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn split_brain_time(&self, from: Instant, until: Instant) -> Result<Duration> {
+        Ok(overlap(&self.events()?, from, until))
+    }
+
+    /// Counts how often a machine gained the address during the interval.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn gained(&self, from: Instant, until: Instant) -> Result<usize> {
+        Ok(self.transitions()?.iter().filter(|(at, _, present)| *present && *at > from && *at <= until).count())
+    }
+
+    /// Each time after `from` that a machine gained the address (true) or lost it (false), in order. A renewal is neither.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn changes(&self, from: Instant) -> Result<Vec<(String, bool)>> {
+        let later = self.transitions()?.into_iter().filter(|(at, ..)| *at > from);
+        Ok(later.map(|(_, machine, present)| (machine, present)).collect())
+    }
+
+    fn transitions(&self) -> Result<Vec<(Instant, String, bool)>> {
+        let (mut held, mut events) = (BTreeMap::new(), self.events()?);
+        events.retain(|(_, machine, present)| held.insert(machine.clone(), *present).unwrap_or(false) != *present);
+        Ok(events)
+    }
+
+    /// Returns when the first and last additional address were added on `machine`, or `None` if any is missing.
+    ///
+    /// # Errors
+    /// Events were lost.
+    pub fn extra_addresses_up(&self, machine: &str) -> Result<Option<(Instant, Instant)>> {
+        self.events()?;
+        let book = self.inner.book();
+        let all = book.crowds.get(machine).filter(|crowd| crowd.up.len() == self.inner.crowd.len());
+        Ok(all.and_then(|crowd| Some((*crowd.up.values().min()?, *crowd.up.values().max()?))))
+    }
+
+    fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
+        // The monitoring thread may not have been scheduled since the last event.
+        self.inner.collect();
+        let book = self.inner.book();
+        match &book.trouble {
+            Some(trouble) => bail!("{trouble}"),
+            None => Ok(book.events.clone()),
+        }
+    }
+}
+
+impl Drop for AddressMonitor {
+    fn drop(&mut self) {
+        self.inner.book().ending = true;
+        self.inner.nudge();
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+impl AddressMonitorState {
+    fn book(&self) -> MutexGuard<'_, AddressEvents> {
+        // A panic in another thread leaves the recorded events valid.
+        self.book.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    fn nudge(&self) {
+        let _ = rustix::io::write(&self.wake, b"!");
+    }
+
+    fn run(&self) {
+        loop {
+            let sockets: Vec<Arc<OwnedFd>> = {
+                let book = self.book();
+                if book.ending {
+                    return;
+                }
+                book.sockets.values().map(Arc::clone).collect()
+            };
+            let mut fds: Vec<PollFd<'_>> =
+                sockets.iter().map(|socket| PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)).collect();
+            fds.push(PollFd::from_borrowed_fd(self.asleep.as_fd(), PollFlags::IN));
+            let _ = poll(&mut fds, Some(&timespec(Duration::from_secs(1))));
+            let mut rest = [0u8; 16];
+            while matches!(rustix::io::read(&self.asleep, &mut rest), Ok(n) if n > 0) {}
+            self.collect();
+        }
+    }
+
+    /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
+    /// earlier loss on the first, which would look like a split brain.
+    fn collect(&self) {
+        let mut book = self.book();
+        let at = Instant::now();
+        loop {
+            let known = book.events.len();
+            self.read_each(&mut book, at);
+            if book.events.len() == known {
+                return;
+            }
+        }
+    }
+
+    fn read_each(&self, book: &mut AddressEvents, at: Instant) {
+        let AddressEvents { sockets, events, crowds, trouble, .. } = book;
+        for (machine, socket) in sockets.iter() {
+            match read_changes(socket) {
+                Ok(changes) => {
+                    let ours = changes.iter().filter(|change| change.address == self.address);
+                    events.extend(ours.map(|change| (at, machine.clone(), change.present)));
+                    for change in changes.iter().filter(|change| self.crowd.contains(&change.address)) {
+                        let up = &mut crowds.entry(machine.clone()).or_default().up;
+                        if change.present {
+                            // Each lifetime refresh repeats the event, so keep the first time.
+                            up.entry(change.address).or_insert(change.read);
+                        } else {
+                            up.remove(&change.address);
+                        }
+                    }
+                }
+                Err(error) => *trouble = Some(format!("{machine}: {error:#}")),
+            }
+        }
+    }
+}
+
+/// Sums the time in the interval during which at least two machines have the address. The events may be unsorted.
+fn overlap(events: &[(Instant, String, bool)], from: Instant, until: Instant) -> Duration {
+    let mut sorted: Vec<_> = events.iter().filter(|(at, ..)| *at <= until).collect();
+    sorted.sort_by_key(|(at, ..)| *at);
+    let mut held: BTreeMap<&str, bool> = BTreeMap::new();
+    let (mut total, mut last) = (Duration::ZERO, from);
+    for (at, machine, present) in sorted {
+        let at = (*at).max(from);
+        if held.values().filter(|present| **present).count() >= 2 {
+            total += at.saturating_duration_since(last);
+        }
+        held.insert(machine, *present);
+        last = at;
+    }
+    if held.values().filter(|present| **present).count() >= 2 {
+        total += until.saturating_duration_since(last);
+    }
+    total
+}
+
+#[cfg(test)]
+mod tests;

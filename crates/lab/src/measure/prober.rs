@@ -1,0 +1,206 @@
+//! Measures outages with continuous HTTP requests. Each uses a new connection and a short timeout, and several may be
+//! in flight, so that TCP retransmissions neither hide nor lengthen an outage.
+
+use crate::measure::priority;
+use crate::measure::timeline::{RequestResult, ResponseTimeline};
+use crate::namespace::{Namespace, enter_network};
+use crate::stop::timespec;
+use anyhow::Result;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::fd::{AsFd, OwnedFd};
+use rustix::io::Errno;
+use rustix::net::{
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, connect, recv, send, socket_with, sockopt,
+};
+use std::fs::File;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// The default interval between requests.
+pub const PERIOD: Duration = Duration::from_millis(10);
+/// The default request timeout. It is shorter than the first SYN retransmission (1 s).
+pub const LIMIT: Duration = Duration::from_millis(250);
+/// A client that waits longer than [`LIMIT`] adds no request while this many are in flight. On a busy machine they would pile up,
+/// overflow the server's listen backlog, and take the processors from the daemons.
+const PATIENT_IN_FLIGHT: usize = 8;
+/// The maximum response size. The lab's pages are much smaller.
+const PAGE_MAX: usize = 16 * 1024;
+const REQUEST: &[u8] = b"GET / HTTP/1.0\r\nHost: cluster\r\nConnection: close\r\n\r\n";
+
+/// Sends requests until dropped. The default value sends none.
+#[derive(Debug, Default)]
+pub struct HttpProber {
+    shared: Arc<ProberState>,
+    thread: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug, Default)]
+struct ProberState {
+    timeline: Mutex<ResponseTimeline>,
+    ending: AtomicBool,
+    limit: Duration,
+}
+
+impl HttpProber {
+    /// Requests `http://address/` from `client` once per `period`, with `limit` as the timeout.
+    pub(crate) fn start(client: &Namespace, address: IpAddr, period: Duration, limit: Duration) -> Result<HttpProber> {
+        let shared = Arc::new(ProberState { timeline: Mutex::default(), ending: AtomicBool::new(false), limit });
+        let network = File::open(client.path("net"))?;
+        let worker = Arc::clone(&shared);
+        let target = SocketAddr::new(address, 80);
+        let thread = std::thread::Builder::new().name("prober".into()).spawn(move || {
+            if let Err(error) = enter_network(&network) {
+                eprintln!("systole lab: cannot start the HTTP client: {error:#}");
+                return;
+            }
+            priority::raise_thread_priority();
+            worker.run(target, period);
+        })?;
+        Ok(HttpProber { shared, thread: Some(thread) })
+    }
+
+    /// Returns whether the prober was started.
+    pub fn is_running(&self) -> bool {
+        self.thread.is_some()
+    }
+
+    /// Runs a query on the responses recorded so far.
+    pub fn look<T>(&self, question: impl FnOnce(&ResponseTimeline) -> T) -> T {
+        question(&self.shared.timeline())
+    }
+}
+
+impl Drop for HttpProber {
+    fn drop(&mut self) {
+        self.shared.ending.store(true, Ordering::SeqCst);
+        if let Some(thread) = self.thread.take() {
+            let _ = thread.join();
+        }
+    }
+}
+
+/// A request in flight.
+#[derive(Debug)]
+struct PendingHttpRequest {
+    socket: OwnedFd,
+    asked: Instant,
+    sent: bool,
+    page: Vec<u8>,
+}
+
+impl ProberState {
+    fn timeline(&self) -> MutexGuard<'_, ResponseTimeline> {
+        self.timeline.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    fn note(&self, asked: Instant, who: Option<String>) {
+        self.timeline().answers.push(RequestResult { asked, done: Instant::now(), who });
+    }
+
+    fn run(&self, target: SocketAddr, period: Duration) {
+        let mut flying: Vec<PendingHttpRequest> = Vec::new();
+        let mut next = Instant::now();
+        while !self.ending.load(Ordering::SeqCst) {
+            let now = Instant::now();
+            if now >= next {
+                // Do not catch up after a delay. A thread that is always late would never sleep, and its real-time
+                // priority would starve all others.
+                next = if now - next < period { next + period } else { now + period };
+                if self.limit <= LIMIT || flying.len() < PATIENT_IN_FLIGHT {
+                    match ask(target) {
+                        Ok(request) => flying.push(request),
+                        Err(_) => self.note(now, None),
+                    }
+                }
+            }
+            let ready = wait(&flying, next);
+            let each = flying.into_iter().zip(ready);
+            flying = each.filter_map(|(request, ready)| self.step(request, ready)).collect();
+        }
+    }
+
+    /// Advances a request. Once it has finished, records the result and returns `None`.
+    fn step(&self, mut request: PendingHttpRequest, ready: bool) -> Option<PendingHttpRequest> {
+        match if ready { request.advance() } else { RequestProgress::Waiting } {
+            RequestProgress::Waiting if request.asked.elapsed() < self.limit => return Some(request),
+            RequestProgress::Waiting | RequestProgress::Failed => self.note(request.asked, None),
+            RequestProgress::Complete => self.note(request.asked, name_on(&request.page)),
+        }
+        None
+    }
+}
+
+/// Waits until a socket is ready or the next request is due. Returns which sockets are ready.
+fn wait(flying: &[PendingHttpRequest], next: Instant) -> Vec<bool> {
+    let mut fds: Vec<PollFd<'_>> = flying
+        .iter()
+        .map(|r| PollFd::from_borrowed_fd(r.socket.as_fd(), if r.sent { PollFlags::IN } else { PollFlags::OUT }))
+        .collect();
+    // An interrupted poll is harmless, because the caller loops.
+    let _ = poll(&mut fds, Some(&timespec(next.saturating_duration_since(Instant::now()))));
+    fds.iter().map(|fd| !fd.revents().is_empty()).collect()
+}
+
+fn ask(target: SocketAddr) -> Result<PendingHttpRequest, Errno> {
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let family = if target.is_ipv6() { AddressFamily::INET6 } else { AddressFamily::INET };
+    let socket = socket_with(family, SocketType::STREAM, flags, None)?;
+    // Close with a reset, so that finished requests do not pile up in `TIME_WAIT`.
+    sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
+    match connect(&socket, &target) {
+        Ok(()) | Err(Errno::INPROGRESS) => {
+            Ok(PendingHttpRequest { socket, asked: Instant::now(), sent: false, page: Vec::new() })
+        }
+        Err(error) => Err(error),
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum RequestProgress {
+    Waiting,
+    Complete,
+    Failed,
+}
+
+impl PendingHttpRequest {
+    fn advance(&mut self) -> RequestProgress {
+        if !self.sent {
+            match send(&self.socket, REQUEST, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
+                Ok(_) => self.sent = true,
+                // Not connected yet.
+                Err(Errno::AGAIN | Errno::NOTCONN | Errno::INPROGRESS) => return RequestProgress::Waiting,
+                Err(_) => return RequestProgress::Failed,
+            }
+        }
+        let mut buffer = [0u8; 4096];
+        loop {
+            match recv(&self.socket, &mut buffer, RecvFlags::DONTWAIT) {
+                Ok((_, 0)) => return RequestProgress::Complete,
+                Ok((_, count)) if self.page.len() + count <= PAGE_MAX => {
+                    self.page.extend_from_slice(buffer.get(..count).unwrap_or_default());
+                }
+                Ok(_) => return RequestProgress::Failed,
+                Err(Errno::AGAIN) => return RequestProgress::Waiting,
+                Err(Errno::INTR) => {}
+                Err(_) => return RequestProgress::Failed,
+            }
+        }
+    }
+}
+
+/// The machine's name on a page that came with status 200.
+fn name_on(page: &[u8]) -> Option<String> {
+    let text = std::str::from_utf8(page).ok()?;
+    let (first, rest) = text.split_once("\r\n")?;
+    if first.split(' ').nth(1) != Some("200") {
+        return None;
+    }
+    let (_, rest) = rest.split_once("<h1>")?;
+    Some(rest.split_once("</h1>")?.0.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,184 @@
+//! The verbs that report: `status`, `fit` and `check`.
+
+use super::{audit, preflight};
+use crate::postgresql::cluster::PgCluster;
+use crate::postgresql::control::ControlFile;
+use crate::postgresql::error::{Error, Result};
+use crate::postgresql::finding::PgFinding;
+use crate::postgresql::observation::{Assessment, ReplicationObservation};
+use crate::postgresql::process::{self, PostmasterPhase};
+use crate::postgresql::recovery::{archive, replay, watermark};
+use crate::postgresql::role::ServerRole;
+use crate::postgresql::session::{PROMPT, SqlSession};
+use crate::postgresql::settings::{self, STANDBY_NAMES};
+use crate::postgresql::{primary, server};
+use crate::protocol::{DriverReport, DriverSyncState, VerbEnvironment};
+use crate::store::DataMarker;
+use crate::wait;
+use std::time::{Duration, Instant};
+use tokio_postgres::error::SqlState;
+
+/// How long `fit` waits for a change while the pair is in sync.
+const WATCH: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(50);
+/// The polling interval when each query has to start a process.
+const SLOW_POLL: Duration = Duration::from_millis(500);
+
+pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
+    if primary::is_origin(cluster) || !primary::may_be_primary(cluster) {
+        return Ok(false);
+    }
+    watermark::verify_identity(cluster)?;
+    let answer = SqlSession::local(cluster, PROMPT).and_then(|session| session.value("NOT pg_is_in_recovery()"));
+    let error = match answer {
+        Ok(_) | Err(Error::Silent(_)) => return answer,
+        Err(error) => error,
+    };
+    match process::phase(cluster) {
+        Some(PostmasterPhase::Starting | PostmasterPhase::ClosedStandby) if cluster.standby_signal().exists() => {
+            Ok(false)
+        }
+        Some(PostmasterPhase::Ready) if is_recovering(&error) => Err(error),
+        // A server that refuses our connection is still alive and serving its existing clients.
+        Some(PostmasterPhase::Ready) => primary::is_in_production(cluster),
+        _ if wait::within(Duration::from_secs(1), || process::all(cluster).is_empty()) => Ok(false),
+        None => Err(Error::Orphans),
+        Some(_) => Err(Error::NotReady),
+    }
+}
+
+/// Detects crash recovery after a backend has died, during which the PID file still says ready.
+fn is_recovering(error: &Error) -> bool {
+    matches!(error, Error::Server { code: SqlState::CANNOT_CONNECT_NOW, .. })
+}
+
+pub fn fit(
+    cluster: &PgCluster,
+    request: &VerbEnvironment,
+    report: &mut DriverReport<PgFinding>,
+) -> Result<DriverSyncState> {
+    ServerRole::reserve(cluster);
+    report.set_aside = cluster.data.preserved();
+    report.is_origin = primary::is_origin(cluster);
+    if !cluster.has_complete_data() {
+        return Err(Error::Incomplete);
+    }
+    report.is_follower = cluster.data.has(DataMarker::Replica);
+    let control = ControlFile::read(cluster)?;
+    report.identity = Some(control.identity.clone());
+    if process::phase(cluster).is_none() && ServerRole::read(cluster).is_none() && cluster.standby_signal().exists() {
+        server::open_for_comparison(cluster, &control)?;
+    }
+    // One session can be terminated while the server is healthy.
+    let watched = watch(cluster, request.was_in_sync).or_else(|error| match error {
+        Error::Silent(_) | Error::LoginBlocked => Err(error),
+        _ => {
+            std::thread::sleep(POLL);
+            watch(cluster, false)
+        }
+    });
+    watermark::verify_identity(cluster)?;
+    let (session, observation, assessment) = match watched {
+        Ok(watched) => watched,
+        Err(error) => return without_session(cluster, error, report),
+    };
+    report.is_primary = matches!(observation, ReplicationObservation::Primary(_));
+    if let ReplicationObservation::Replica(replica) = &observation {
+        match replica.final_position() {
+            Some(_) if replay::verify(&control, replica).is_err() => {}
+            Some(end) => report.position = Some((control.wal.segment_at(end.previous())?.timeline, end.0)),
+            // Earlier releases set no mark.
+            None if replica.receiver.is_some() => cluster.data.set(DataMarker::Replica)?,
+            None if assessment.finding.is_none() => report.step = Some("replaying WAL"),
+            None => {}
+        }
+    }
+    report.findings = findings(cluster, request, &session, &observation);
+    if let Err(error) = archive::resume(cluster) {
+        crate::protocol::print(error);
+    }
+    Ok(if report.is_origin { DriverSyncState::Disconnected } else { assessment.state })
+}
+
+fn without_session(cluster: &PgCluster, error: Error, report: &mut DriverReport<PgFinding>) -> Result<DriverSyncState> {
+    match process::phase(cluster) {
+        None => Err(Error::NotRunning),
+        Some(PostmasterPhase::Ready) if matches!(error, Error::Silent(_)) || is_recovering(&error) => Err(error),
+        Some(PostmasterPhase::Ready) => {
+            report.findings.push(match error {
+                Error::LoginBlocked => PgFinding::LoginBlocked,
+                error => PgFinding::CannotQuery(error.to_string()),
+            });
+            // Do not report the replica as stale without evidence: it is needed most when the primary is broken.
+            let is_in_sync = primary::has_stayed_synchronous(cluster) && process::streams_only_to_peer(cluster);
+            Ok(if is_in_sync { DriverSyncState::InSync } else { DriverSyncState::Disconnected })
+        }
+        Some(phase) => {
+            report.step = (phase == PostmasterPhase::Starting).then_some("recovery");
+            Err(Error::NotReady)
+        }
+    }
+}
+
+fn is_standalone(cluster: &PgCluster) -> bool {
+    (primary::is_origin(cluster) || matches!(ServerRole::read(cluster), Some(ServerRole::Standalone { .. })))
+        && !settings::conflicts(cluster, &cluster.configuration()).iter().any(|entry| entry.name == STANDBY_NAMES)
+}
+
+/// Observes once, or with `linger` until an in-sync pair changes.
+fn watch(cluster: &PgCluster, linger: bool) -> Result<(SqlSession, ReplicationObservation, Assessment)> {
+    let started = Instant::now();
+    let session = SqlSession::local(cluster, PROMPT)?;
+    let standalone = is_standalone(cluster);
+    let mut observation = ReplicationObservation::take(&session)?;
+    let first = observation.assess(standalone);
+    loop {
+        let assessment = observation.assess(standalone);
+        if let (ReplicationObservation::Primary(primary), DriverSyncState::InSync) = (&observation, assessment.state) {
+            watermark::raise(cluster, primary.flushed);
+        }
+        if !linger || assessment != first || first.state != DriverSyncState::InSync || started.elapsed() >= WATCH {
+            return Ok((session, observation, assessment));
+        }
+        std::thread::sleep(if session.is_fallback() { SLOW_POLL } else { POLL });
+        observation = ReplicationObservation::take(&session)?;
+    }
+}
+
+fn findings(
+    cluster: &PgCluster,
+    request: &VerbEnvironment,
+    session: &SqlSession,
+    observation: &ReplicationObservation,
+) -> Vec<PgFinding> {
+    let mut findings = Vec::from_iter(observation.assess(is_standalone(cluster)).finding);
+    match audit::audit(cluster, request, session, observation) {
+        Ok(audited) => findings.extend(audited),
+        Err(error) => findings.push(PgFinding::CannotQuery(error.to_string())),
+    }
+    // The paused replay is only a symptom, and resuming it would shut the server down.
+    if findings.iter().any(|finding| matches!(finding, PgFinding::LimitTooLow { .. })) {
+        findings.retain(|finding| *finding != PgFinding::ReplayPaused);
+    }
+    findings
+}
+
+pub fn check(cluster: &PgCluster, request: &VerbEnvironment) -> Result<Vec<PgFinding>> {
+    if !cluster.is_set_up() {
+        return Ok([vec![PgFinding::NotSetUp(cluster.id())], preflight::files(cluster, request.is_home)].concat());
+    }
+    audit::forget_peer(cluster)?;
+    Ok(match watch(cluster, false) {
+        Ok((session, observation, _)) => findings(cluster, request, &session, &observation),
+        Err(error) => {
+            let configuration = cluster.configuration();
+            let mut findings = settings::review(cluster, &configuration);
+            findings.extend(audit::durability_in_files(&configuration));
+            findings.extend(preflight::syntax(cluster));
+            if process::phase(cluster) == Some(PostmasterPhase::Ready) {
+                findings.push(PgFinding::CannotQuery(error.to_string()));
+            }
+            findings
+        }
+    })
+}

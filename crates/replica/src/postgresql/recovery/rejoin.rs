@@ -1,0 +1,230 @@
+//! Makes this node a replica of the primary: by streaming if possible, otherwise after a rewind, otherwise from a base
+//! backup.
+
+use super::backup::{self, Backup};
+use super::compare::{self, WalComparison};
+use super::{archive, replay, watermark};
+use crate::error::SystemError;
+use crate::files;
+use crate::plan::{CommitEvidence, LogRelation, OldData, RejoinPlan};
+use crate::postgresql::cluster::PgCluster;
+use crate::postgresql::control::ControlFile;
+use crate::postgresql::error::{Error, Result};
+use crate::postgresql::observation::ReplicationObservation;
+use crate::postgresql::peer::{self, PeerServer};
+use crate::postgresql::primary;
+use crate::postgresql::role::ServerRole;
+use crate::postgresql::server::{self, ServerLog, StartMode};
+use crate::postgresql::session::{PATIENT, PROMPT, SqlSession};
+use crate::postgresql::wal::{Lsn, Wal};
+use crate::protocol::{self, VerbEnvironment};
+use crate::store::DataMarker;
+use crate::wait::Deadline;
+use std::time::Duration;
+
+const STREAM_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long streaming must last to count. A WAL receiver reports streaming before the primary has accepted its
+/// position.
+const STABLE: Duration = Duration::from_millis(200);
+/// The runtime file whose modification time records when unrecoverable data were last replaced.
+const REPLACED: &str = "replaced";
+/// The minimum interval between such replacements. If fresh data do not recover either, more base backups would only
+/// load the primary.
+const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The number of discarded WAL tails that are kept.
+const TAILS: usize = 3;
+
+pub fn request_rebuild(cluster: &PgCluster) -> Result<()> {
+    if primary::is_in_production(cluster).unwrap_or(false) {
+        return Err(Error::IsPrimary);
+    }
+    cluster.data.set(DataMarker::RebuildRequested)?;
+    match SqlSession::local(cluster, PROMPT) {
+        Ok(session) => ServerRole::Detached.apply(cluster, &session),
+        Err(_) => ServerRole::Detached.write(cluster),
+    }
+}
+
+pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
+    let _lock = cluster.lock()?;
+    let is_intact = cluster.has_complete_data() && !cluster.data.has(DataMarker::RebuildRequested);
+    let follows = is_intact
+        && matches!(ServerRole::read(cluster), Some(ServerRole::Replica { .. }))
+        && SqlSession::local(cluster, PROMPT).and_then(|session| streams(&session)).unwrap_or(false);
+    if !follows {
+        let peer = PeerServer::find(cluster, request)?;
+        if !peer.is_primary {
+            return Err(Error::PeerNotPrimary(peer.name));
+        }
+        primary::demote(cluster)?;
+        replay::prepare(cluster)?;
+        if let Some(fate) = reuse_data(cluster, request, &peer)? {
+            Backup::take(cluster, &peer, fate)?.install()?;
+            follow(cluster, &peer)?;
+        }
+    }
+    // An earlier release leaves its report here if it is interrupted.
+    let note = cluster.data.sibling("note");
+    if let Ok(line) = files::read_text(&note) {
+        protocol::print(line.trim());
+        files::remove(&note)?;
+    }
+    cluster.data.preserved().iter().for_each(|path| protocol::report_aside(path));
+    Ok(())
+}
+
+/// Tries to replicate with the existing data. If a base backup is needed instead, returns what to do with the old data.
+fn reuse_data(cluster: &PgCluster, request: &VerbEnvironment, peer: &PeerServer) -> Result<Option<OldData>> {
+    let data = &cluster.data;
+    let requested = data.has(DataMarker::RebuildRequested);
+    if data.has(DataMarker::Incomplete) {
+        let can_resume = data.has(DataMarker::Rewound) && !requested;
+        return if can_resume { follow_rewound(cluster, peer) } else { Ok(Some(OldData::Discard)) };
+    }
+    if !cluster.has_complete_data() {
+        return Ok(Some(OldData::Preserve));
+    }
+    let (session, replica) = match replay::finish(cluster) {
+        Ok(finished) => finished,
+        Err(_) if requested => return Ok(Some(OldData::Preserve)),
+        Err(error) => return replace_unrecoverable(cluster, peer, error).map(|()| None),
+    };
+    let control = ControlFile::read(cluster)?;
+    let comparison = WalComparison::make(&session, &control, replica.replayed, peer)?;
+    let evidence = CommitEvidence {
+        overridden: request.overridden || data.has(DataMarker::Origin),
+        was_replica: data.has(DataMarker::Replica),
+        unwaited_commits: comparison.has_unwaited_commits(cluster, &session, &control.wal)?,
+    };
+    archive::save_backlog(cluster, &session, &control.wal, &comparison)?;
+    let plan = RejoinPlan::choose(comparison.relation, evidence, requested);
+    if matches!(comparison.relation, LogRelation::Diverged { .. }) && plan != RejoinPlan::Rebuild(OldData::Preserve) {
+        save_tail(cluster, &control.wal, &comparison)?;
+    }
+    match plan {
+        RejoinPlan::Follow => follow(cluster, peer).map(|()| None),
+        RejoinPlan::Rebuild(fate) => Ok(Some(fate)),
+        RejoinPlan::Rewind => match rewind(cluster, session, &control.wal, peer) {
+            Ok(()) => follow_rewound(cluster, peer),
+            Err(
+                error @ (Error::NotRewindable | Error::Transfer { .. } | Error::System(SystemError::Failed { .. })),
+            ) => {
+                protocol::step(format_args!("falling back to a base backup: {error}"));
+                Ok(Some(OldData::Discard))
+            }
+            Err(error) => Err(error),
+        },
+    }
+}
+
+/// Replaces data that do not recover. They cannot be compared with the primary's, so they are preserved.
+fn replace_unrecoverable(cluster: &PgCluster, peer: &PeerServer, error: Error) -> Result<()> {
+    if !matches!(error, Error::RecoveryFailed(_) | Error::Starved(_))
+        || files::is_newer_than(&cluster.runtime_file(REPLACED), REPLACE_INTERVAL)
+    {
+        return Err(error);
+    }
+    protocol::step(format_args!("falling back to a base backup: {error}"));
+    let backup = Backup::take(cluster, peer, OldData::Preserve)?;
+    // The cause may have been fixed meanwhile: a full disk, or a missing tablespace directory.
+    if replay::finish(cluster).is_ok() {
+        return Err(error);
+    }
+    backup.install()?;
+    cluster.stamp(REPLACED)?;
+    follow(cluster, peer)
+}
+
+/// Saves the WAL that is about to be discarded. Its commits were never acknowledged, unless a session disabled
+/// synchronous commit.
+fn save_tail(cluster: &PgCluster, wal: &Wal, comparison: &WalComparison) -> Result<()> {
+    let tails = cluster.data.sibling("diverged");
+    let directory = tails.join(format!("{:016X}", comparison.common.0));
+    let older = files::list(&tails).into_iter().rev().filter(|path| *path != directory);
+    older.skip(TAILS - 1).try_for_each(|path| files::remove(&path))?;
+    protocol::step(format_args!("saving the diverged WAL in {}", directory.display()));
+    files::create_directory(&directory)?;
+    for segment in
+        wal.segments().iter().filter(|segment| segment.end > comparison.common && segment.start < comparison.end)
+    {
+        files::copy(&segment.path, &directory.join(files::name(&segment.path)))?;
+    }
+    Ok(())
+}
+
+fn rewind(cluster: &PgCluster, mut session: SqlSession, wal: &Wal, peer: &PeerServer) -> Result<()> {
+    // pg_rewind reads this node's position and the primary's timeline from the control files. Two checkpoints are
+    // needed: the first may create a restartpoint, and the second then records the end of replay.
+    protocol::step("checkpoint before the rewind");
+    session.timeout = server::CLEAN_SHUTDOWN;
+    session.execute("CHECKPOINT; CHECKPOINT")?;
+    let deadline = Deadline::new("a checkpoint on the primary", server::CLEAN_SHUTDOWN);
+    while !peer.has_checkpointed()? {
+        deadline.pause()?;
+    }
+    server::shut_down(cluster, PATIENT)?;
+    protocol::step("rewind");
+    let source = format!("--source-server={}", peer::with_database(&peer.conninfo, cluster.version));
+    let pg_rewind =
+        || cluster.program("pg_rewind").args([&source, "--no-ensure-shutdown", "-D"]).arg(cluster.data.path());
+    // Stop the dry run once it has printed its plan, or it would fetch all the data only to discard them.
+    let dry_run = pg_rewind().args(["--dry-run", "--progress"]).timeout(server::RECOVERY_STALL);
+    let plan = dry_run.output_until(|line| line.contains("need to copy"))?;
+    let checkpoint =
+        plan.split_once("last common checkpoint at ").and_then(|(_, rest)| Lsn::parse(rest.split(' ').next()?));
+    if compare::digests(&peer.session, wal, checkpoint.ok_or(Error::NotRewindable)?)?.is_empty() {
+        return Err(Error::NotRewindable);
+    }
+    cluster.data.clear(&[DataMarker::Rewound])?;
+    cluster.data.set(DataMarker::Incomplete)?;
+    backup::transfer(pg_rewind(), "rewind")?;
+    files::touch(&cluster.standby_signal())?;
+    archive::forget_backlog(wal)?;
+    Ok(cluster.data.set(DataMarker::Rewound)?)
+}
+
+/// Rewound data are complete only when they have replayed enough of the primary's WAL to be consistent.
+fn follow_rewound(cluster: &PgCluster, peer: &PeerServer) -> Result<Option<OldData>> {
+    match follow(cluster, peer) {
+        Err(Error::RecoveryFailed(_) | Error::Starved(_) | Error::System(SystemError::Timeout { .. }))
+            if !cluster.has_complete_data() =>
+        {
+            Ok(Some(OldData::Discard))
+        }
+        result => result.map(|()| None),
+    }
+}
+
+pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
+    protocol::step(format_args!("connecting to {}", peer.name));
+    // A rewind or a base backup brings the primary's postgresql.auto.conf.
+    replay::prepare(cluster)?;
+    watermark::clear(cluster)?;
+    server::end_comparison(cluster)?;
+    cluster.data.set(DataMarker::Replica)?;
+    cluster.data.clear(&[DataMarker::Origin])?;
+    let log = ServerLog::from_here(cluster);
+    let conninfo = format!("{} application_name=systole options='-c wal_sender_timeout=3s'", peer.conninfo);
+    let role = ServerRole::Replica { conninfo };
+    role.write(cluster)?;
+    server::ensure_running(cluster, StartMode::HotStandby)?;
+    cluster.data.clear(&[DataMarker::Incomplete, DataMarker::Rewound])?;
+    let session = SqlSession::local(cluster, PATIENT)?;
+    role.apply(cluster, &session)?;
+    let mut deadline = Deadline::new("replication", STREAM_TIMEOUT);
+    while !streams(&session)? {
+        deadline.extend_on(&session.value::<String>("pg_last_wal_replay_lsn()")?);
+        deadline.pause().map_err(|_| Error::NotStreaming(log.cause()))?;
+    }
+    Ok(())
+}
+
+fn streams(session: &SqlSession) -> Result<bool> {
+    let receiver = || match ReplicationObservation::take(session)? {
+        ReplicationObservation::Replica(replica) => Ok(replica.receiver),
+        ReplicationObservation::Primary(_) => Err(Error::IsPrimary),
+    };
+    let Some(first) = receiver()? else { return Ok(false) };
+    std::thread::sleep(STABLE);
+    Ok(receiver()? == Some(first))
+}

@@ -1,0 +1,159 @@
+//! Address expiry: the kernel removes the service addresses that a stalled or dead heart process no longer renews.
+
+use crate::clock::{MS, SECOND};
+use crate::node::logic::NodeLogic;
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::{KERNEL_LATE, ScheduledEvent, SimWorld};
+use std::collections::BTreeSet;
+use systole_core::{Message, MessageBody, Moment};
+
+/// The remaining lifetime of an address that is not being renewed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SimAddressLifetime {
+    /// The time of expiry, on the node's clock.
+    pub(crate) until: u64,
+    pub(crate) ground: LifetimeReason,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LifetimeReason {
+    /// The address was renewed with the last heartbeat.
+    LastBeat,
+    /// The lifetime was extended for a restart of the daemon.
+    Restart,
+    /// The lifetime was extended to the end of maintenance.
+    Maintenance,
+}
+
+impl SimWorld {
+    /// Stalls the heart process. The hands process keeps running.
+    pub fn stall(&mut self, index: usize, span: u64) {
+        let until = self.now + span;
+        let node = &mut self.nodes[index];
+        if node.runs() {
+            node.paused_until = Some(until);
+            node.away_at = Some(self.now);
+            self.trace(|w| format!("{}: the heart process stalls for {} ms", w.nodes[index].name, span / MS));
+            self.stop_renewing(index);
+        }
+    }
+
+    /// Renews the addresses with a heartbeat once a quarter of their lifetime has passed, as the daemon does.
+    pub(crate) fn renew_addresses(&mut self, index: usize, message: &Message) {
+        if !matches!(message.body, MessageBody::Status { .. }) {
+            return;
+        }
+        let lifetime = u64::from(self.plan.lifetime_s().unwrap_or(0)) * SECOND;
+        let first = !self.resume_renewing(index).is_empty();
+        let (now, node) = (self.now, &mut self.nodes[index]);
+        if first || now - node.renewed_at >= lifetime / 4 {
+            node.renewed_at = now;
+        }
+    }
+
+    /// Schedules the expiry of the addresses when renewal stops. An address left by an earlier incarnation keeps its
+    /// lifetime until the node has adopted it.
+    pub(crate) fn stop_renewing(&mut self, index: usize) {
+        let Some(seconds) = self.plan.lifetime_s() else { return };
+        let node = &self.nodes[index];
+        let said = node.clock.shows(node.renewed_at);
+        let until = node.core.as_ref().map_or(said, |core| core.lifetime_from(said)).0 + u64::from(seconds) * SECOND;
+        self.set_lifetime(index, SimAddressLifetime { until, ground: LifetimeReason::LastBeat });
+    }
+
+    /// Ends the daemon for a restart, leaving services running. The addresses last for `lifetime_s` from `since`, on
+    /// the node's clock.
+    pub(crate) fn restarts(&mut self, index: usize, since: Moment, lifetime_s: u32) {
+        self.trace(|w| format!("{}: ends, and leaves its addresses for {lifetime_s} s", w.nodes[index].name));
+        self.set_lifetime(
+            index,
+            SimAddressLifetime { until: since.0 + u64::from(lifetime_s) * SECOND, ground: LifetimeReason::Restart },
+        );
+        self.end_heart(index);
+        let node = &mut self.nodes[index];
+        node.refuses_from = Some(self.now);
+        node.resources.iter_mut().for_each(|resource| resource.job = None);
+        self.start_again(index, 5000);
+    }
+
+    /// Gives the renewed addresses this lifetime, extended to the end of any maintenance.
+    fn set_lifetime(&mut self, index: usize, right: SimAddressLifetime) {
+        let node = &mut self.nodes[index];
+        let (maintained, stays) = node.core.as_ref().and_then(NodeLogic::stays).unwrap_or_default();
+        for (group, resource) in node.renewed() {
+            let stays = SimAddressLifetime { until: stays.0.max(right.until), ground: LifetimeReason::Maintenance };
+            resource.lifetime = Some(if maintained.contains(&group) { stays } else { right });
+        }
+        let ends: BTreeSet<u64> = node.resources.iter().filter_map(|r| r.lifetime).map(|right| right.until).collect();
+        for until in ends {
+            let at = self.nodes[index].clock.reaches(Moment(until)) + KERNEL_LATE;
+            self.push(at.max(self.now), ScheduledEvent::Expires { node: index, until });
+        }
+    }
+
+    /// Removes the addresses whose lifetime ends at `until` and was not renewed.
+    pub(crate) fn expire(&mut self, index: usize, until: u64) {
+        let node = &self.nodes[index];
+        // The kernel's clock stops while the node is frozen.
+        if let (Some((since, _)), Some(runs)) = (node.frozen, node.paused_until) {
+            return self.push(runs + self.now.saturating_sub(since), ScheduledEvent::Expires { node: index, until });
+        }
+        // A freeze that has already ended delays the expiry too.
+        let due = node.clock.reaches(Moment(until)) + KERNEL_LATE;
+        if due > self.now {
+            return self.push(due, ScheduledEvent::Expires { node: index, until });
+        }
+        for group in 0..node.resources.len() {
+            let resource = &mut self.nodes[index].resources[group];
+            if resource.holds && resource.lifetime.is_some_and(|right| right.until == until) {
+                resource.expire();
+                self.oracle.note_lapse(index, group);
+                self.trace(|w| format!("{}: the address of group {group} expires", w.nodes[index].name));
+            }
+        }
+    }
+
+    /// Resumes renewal after a stall, and returns whether any address has expired meanwhile.
+    pub(crate) fn has_lapsed(&mut self, index: usize) -> bool {
+        let now = self.nodes[index].clock.shows(self.now).0;
+        self.resume_renewing(index).iter().any(|right| right.until <= now)
+    }
+
+    /// Resumes the renewal of addresses, and returns the lifetimes that this cancels.
+    fn resume_renewing(&mut self, index: usize) -> Vec<SimAddressLifetime> {
+        let node = &mut self.nodes[index];
+        // Fast path: this runs for every heartbeat, and there is rarely anything to do.
+        if node.resources.iter().all(|resource| resource.lifetime.is_none()) {
+            return Vec::new();
+        }
+        node.renewed().filter_map(|(_, resource)| resource.lifetime.take()).collect()
+    }
+
+    /// Checks S1 during a daemon restart: no peer starts a group that was left running before its addresses expire.
+    pub(crate) fn check_left(&mut self, index: usize, other: usize, group: usize) {
+        let (me, there) = (&self.nodes[index], &self.nodes[other]);
+        // A freeze prolongs the addresses, which no message can prevent.
+        let stood = there.frozen.is_some() || there.clock.stood > 0 || me.clock.stood > 0;
+        let left = |right: SimAddressLifetime| right.ground == LifetimeReason::Restart;
+        if there.resources[group].holds && there.resources[group].lifetime.is_some_and(left) && !stood {
+            let what = format!("{} starts what {} left running for its restart", me.name, there.name);
+            self.oracle.violate(Invariant::S1, self.now, what);
+        }
+    }
+
+    /// Ends the daemon after a clean shutdown.
+    pub(crate) fn leaves(&mut self, index: usize) {
+        self.trace(|w| format!("{}: shuts down cleanly", w.nodes[index].name));
+        self.check_exit(index);
+        let delay = self.nodes[index].core.as_ref().and_then(NodeLogic::restart_delay);
+        self.end_heart(index);
+        match delay {
+            Some(span) => {
+                let life = self.nodes[index].incarnation;
+                self.push(self.now + nanos(span), ScheduledEvent::Boot { node: index, life });
+            }
+            None => self.start_again(index, 20_000),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Abrupt ends of a node or its daemon: power failures and kills.
+
+use crate::clock::SECOND;
+use crate::node::agents::SimResource;
+use crate::node::logic::NodeLogic;
+use crate::world::{ScheduledEvent, SimWorld};
+
+/// During a boot, the kernel is up this long before the daemon.
+const KERNEL_FIRST: u64 = 2 * SECOND;
+
+impl SimWorld {
+    /// Discards the daemon's volatile state when the heart process ends.
+    pub(crate) fn end_heart(&mut self, index: usize) {
+        let node = &self.nodes[index];
+        let late = node.pending_writes > 0 || node.unkept || !node.hands_up;
+        if late && node.generation_in_force().is_some_and(|g| g > node.disk.generation) {
+            // The current generation was never persisted.
+            self.oracle.forgets(index, self.now);
+        }
+        self.reset_replicas(index, true);
+        let node = &mut self.nodes[index];
+        (node.pending_writes, node.unkept) = (0, false);
+        (node.core, node.refuses_from) = (None, None);
+        node.incarnation += 1;
+        node.hands_incarnation += 1;
+        node.hands_up = false;
+        node.paused_until = None;
+        if let Some((since, _)) = node.frozen.take() {
+            node.clock.stood += node.clock.length_of(self.now - since);
+        }
+        node.waiting.clear();
+        node.resources.iter_mut().for_each(|resource| resource.told = None);
+        node.away_at = Some(self.now);
+    }
+
+    /// Cuts the node's power. It boots after `back_after` nanoseconds, if given.
+    pub fn power_cut(&mut self, index: usize, back_after: Option<u64>) {
+        self.trace(|w| format!("{}: loses power", w.nodes[index].name));
+        self.end_heart(index);
+        self.reset_replicas(index, false);
+        self.nodes[index].releasing_until = None;
+        self.nodes[index].view.powered = false;
+        self.nodes[index].resources.iter_mut().for_each(SimResource::vanish);
+        let life = self.nodes[index].incarnation;
+        self.report_cable_signals();
+        self.leaders_change();
+        if let Some(span) = back_after {
+            self.nodes[index].refuses_from = Some(self.now + span - KERNEL_FIRST.min(span / 2));
+            self.push(self.now + span, ScheduledEvent::Boot { node: index, life });
+        }
+    }
+
+    /// Kills the heart process. The hands process releases everything, and the service manager restarts the daemon.
+    pub fn kill_heart(&mut self, index: usize) {
+        if self.nodes[index].core.is_none() {
+            return;
+        }
+        self.trace(|w| format!("{}: heart is killed", w.nodes[index].name));
+        let node = &self.nodes[index];
+        let words =
+            if node.hands_up { node.core.as_ref().map(NodeLogic::last_words).unwrap_or_default() } else { Vec::new() };
+        self.nodes[index].last_words = (words, self.now + crate::run::nanos(self.plan.timing().deadtime()));
+        self.stop_renewing(index);
+        let spared = self.is_spared(index);
+        self.end_heart(index);
+        if spared {
+            self.nodes[index].resources.iter_mut().for_each(|resource| resource.job = None);
+        } else {
+            self.hands_release(index);
+        }
+        self.start_again(index, 5000);
+    }
+
+    /// Schedules a restart within `longest_ms`, if a service manager is simulated.
+    pub(crate) fn start_again(&mut self, index: usize, longest_ms: u64) {
+        if self.restarts {
+            let (life, pause) = (self.nodes[index].incarnation, self.duration(500, longest_ms));
+            self.push(self.now + pause, ScheduledEvent::Boot { node: index, life });
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Writes to the state directory, on disks that may be full, unreadable, hung or flaky. See machine.rs for damaged
+//! files.
+
+use crate::clock::{MS, SECOND};
+use crate::node::{DiskFaultCounts, SimDisk};
+use crate::world::{ScheduledEvent, SimWorld};
+use std::collections::BTreeSet;
+use systole_core::replica::grant::GrantRecord;
+use systole_core::{Generation, GroupId, Input, NodeName, QuorumRecord, Sequence};
+
+/// The duration of a small write and its sync.
+const WRITE_NS: u64 = 3 * MS;
+/// The delay before a failed write is retried.
+const RETRY_NS: u64 = 30 * SECOND;
+
+/// A value that is being written to disk.
+#[derive(Debug, Clone)]
+pub(crate) enum PendingWrite {
+    Own(Generation),
+    Rule(QuorumRecord),
+    Rights(Vec<(GroupId, GrantRecord)>),
+    Peer(NodeName, (Generation, Sequence, BTreeSet<GroupId>)),
+}
+
+impl SimWorld {
+    /// Starts a write. If the power fails or the hands process dies first, the old content remains.
+    pub(crate) fn begin_write(&mut self, index: usize, kept: PendingWrite) {
+        let node = &self.nodes[index];
+        if node.hands_up {
+            let hands_life = node.hands_incarnation;
+            self.nodes[index].pending_writes += 1;
+            self.push(self.now + WRITE_NS, ScheduledEvent::WriteEnds { node: index, hands_life, kept });
+        } else if matches!(kept, PendingWrite::Own(_)) {
+            self.nodes[index].unkept = true;
+        }
+    }
+
+    /// Completes a write, or schedules a retry if it fails.
+    pub(crate) fn finish_write(&mut self, index: usize, hands_life: u64, kept: PendingWrite) {
+        let node = &mut self.nodes[index];
+        if node.hands_incarnation != hands_life {
+            return;
+        }
+        let manners = &mut node.disk_faults;
+        let fails = manners.full > 0 || manners.unreadable > 0 || manners.sync_fails > 0;
+        if fails || manners.hangs > 0 {
+            manners.sync_fails = manners.sync_fails.saturating_sub(u32::from(manners.hangs == 0));
+            let pause = if manners.hangs > 0 || matches!(kept, PendingWrite::Rule(_) | PendingWrite::Rights(_)) {
+                SECOND
+            } else {
+                RETRY_NS
+            };
+            return self.push(self.now + pause, ScheduledEvent::WriteEnds { node: index, hands_life, kept });
+        }
+        node.pending_writes = node.pending_writes.saturating_sub(1);
+        match kept {
+            PendingWrite::Own(generation) => {
+                node.disk.generation = node.disk.generation.max(generation.0);
+                node.unkept = false;
+                node.disk_faults.unwritten = false;
+            }
+            PendingWrite::Rule(agreed) => {
+                node.disk.agreed = Some(agreed);
+                self.input(index, Input::RuleWritten { agreed });
+            }
+            PendingWrite::Rights(records) => {
+                node.disk.rights = records.iter().copied().collect();
+                self.input(index, Input::GrantsWritten { records });
+            }
+            PendingWrite::Peer(name, heard) => {
+                let known = node.disk.peers.entry(name).or_default();
+                if (heard.0, heard.1) >= (known.0, known.1) {
+                    *known = heard;
+                }
+            }
+        }
+    }
+
+    /// Chooses the generation at start-up as the daemon does: above the last one, and not below the wall clock. Returns
+    /// the state that the node starts with, even if it could not be persisted.
+    pub(crate) fn next_incarnation(&mut self, index: usize) -> SimDisk {
+        let wall = self.wall_s(index);
+        let node = &mut self.nodes[index];
+        let manners = &mut node.disk_faults;
+        let fails = manners.full > 0 || manners.unreadable > 0;
+        let mut known = node.disk.clone();
+        if manners.unreadable > 0 {
+            // A node that can read nothing of its disk is a new node.
+            known = SimDisk { identity: known.identity.wrapping_add(16), ..SimDisk::default() };
+        }
+        known.generation = known.generation.saturating_add(1).max(wall);
+        // A generation that was never persisted may be reused.
+        let forgets = manners.unwritten || manners.unreadable > 0;
+        manners.unwritten = fails;
+        if !fails {
+            node.disk.generation = known.generation;
+        }
+        if manners.unreadable > 0 {
+            self.witness.misled = true;
+            self.forget_grants(index);
+        }
+        if forgets {
+            self.oracle.forgets(index, self.now);
+        }
+        known
+    }
+
+    pub(crate) fn repair_disk_and_key(&mut self, index: usize) {
+        let unwritten = self.nodes[index].disk_faults.unwritten;
+        self.nodes[index].disk_faults = DiskFaultCounts { unwritten, ..DiskFaultCounts::default() };
+        while self.nodes[index].wrong_key > 0 {
+            self.change_key(index, false);
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The hands process during maintenance: it persists the maintenance record and leaves services running.
+
+use crate::clock::SECOND;
+use crate::node::logic::NodeLogic;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::{Input, MaintenanceRecord};
+
+impl SimWorld {
+    /// Records whether the core is in maintenance after an input.
+    pub(crate) fn note_maintenance(&mut self, index: usize) {
+        let (now, node) = (self.now, &mut self.nodes[index]);
+        let left = nanos(node.core.as_ref().map(NodeLogic::maintenance_left).unwrap_or_default());
+        if left > 0 {
+            let end = node.maintained.map_or(0, |(_, end)| end);
+            node.maintained = Some((now, end.max(now + left / 100 * 102)));
+        }
+    }
+
+    /// Would the hands process leave services running if the heart process died?
+    pub(crate) fn is_spared(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        node.hands_up && node.core.as_ref().is_some_and(|core| core.stays().is_some())
+    }
+
+    /// The time from the last repair until any maintenance is over on all nodes, including the dead time that follows it.
+    pub(crate) fn maintenance_left_ns(&self) -> u64 {
+        let end = self.nodes.iter().filter_map(|node| node.maintained).map(|(_, end)| end).max();
+        let dead = nanos(self.plan.timing().deadtime()) / 100 * 102;
+        end.map_or(0, |end| (end + dead + 3 * SECOND).saturating_sub(self.now))
+    }
+
+    /// Persists the maintenance record at once. Slow disks are simulated for the other state files.
+    pub(crate) fn persist_maintenance(&mut self, index: usize, pause: MaintenanceRecord) {
+        let wall = self.wall_s(index);
+        self.nodes[index].disk.pause = Some((pause, wall)).filter(|(pause, _)| pause.left_ms.max(pause.echo_ms) > 0);
+    }
+
+    /// Reports the persisted maintenance record when the hands process starts.
+    pub(crate) fn restore_maintenance(&mut self, index: usize) {
+        let wall = self.wall_s(index);
+        let Some((mut pause, written)) = self.nodes[index].disk.pause.clone() else { return };
+        let passed = u32::try_from(wall.saturating_sub(written).saturating_mul(1000)).unwrap_or(u32::MAX);
+        (pause.left_ms, pause.echo_ms) = (pause.left_ms.saturating_sub(passed), pause.echo_ms.saturating_sub(passed));
+        if pause.left_ms.max(pause.echo_ms) > 0 {
+            self.input(index, Input::MaintenanceLoaded { pause });
+        } else {
+            self.nodes[index].disk.pause = None;
+        }
+    }
+}

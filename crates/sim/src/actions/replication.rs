@@ -1,0 +1,233 @@
+//! Simulated replication: a primary that commits writes continuously, a replica, and the verbs of their scripts. Each
+//! commit checks D1, that no committed write is lost.
+
+use crate::clock::{MS, SECOND};
+use crate::network::SimLinkKind;
+use crate::oracle::{Invariant, InvariantViolation};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::replica::data::{DataState, LogPosition, ReplicaFacts};
+use systole_core::replica::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
+use systole_core::{GroupCondition, GroupId, Input};
+
+/// The data of one group.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ReplicatedData {
+    /// The number of the newest committed write.
+    pub(crate) committed: u64,
+    replicas: [SimReplica; 2],
+    /// Data loss is not the core's fault: an operator forced a takeover, an old state directory was restored, or each
+    /// node had its own witness store.
+    pub(crate) excused: bool,
+    /// The nodes that have lost their state directory. Data loss is excused only if both have.
+    pub(crate) forgot: [bool; 2],
+    /// A primary lacked a committed write, whether excused or not.
+    pub(crate) lost: bool,
+}
+
+impl ReplicatedData {
+    fn is_misled(&self) -> bool {
+        self.excused || self.forgot == [true; 2]
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct SimReplica {
+    /// The newest write up to which this node has the complete history.
+    has: u64,
+    /// This node has committed writes that the peer continued without.
+    orphans: bool,
+    alone: bool,
+    follows: bool,
+    /// This node has received writes since its last promotion.
+    has_followed: bool,
+    /// The core's latest instruction, and whether its verb has run.
+    steer: Option<(ReplicaInstruction, bool)>,
+    told: Option<ReplicaObservation>,
+}
+
+impl SimWorld {
+    pub(crate) fn replicated_groups(&self) -> Vec<usize> {
+        (0..self.plan.groups().len()).filter(|group| self.plan.groups()[*group].replica.is_some()).collect()
+    }
+
+    /// Do both nodes have all committed writes, and will the next write go to both?
+    fn is_in_sync(&self, group: usize) -> bool {
+        let ReplicatedData { committed: confirmed, replicas: halves, .. } = &self.data[group];
+        let whole = halves.iter().all(|half| half.has == *confirmed);
+        whole && (0..2).any(|node| self.writes(node, group) && !halves[node].alone && halves[1 - node].follows)
+    }
+
+    /// Checks L2 for replicas: each is in sync. Allows time for a failback in progress.
+    pub(crate) fn demand_in_sync(&mut self) -> Result<(), InvariantViolation> {
+        for group in self.replicated_groups() {
+            if !self.is_in_sync(group) {
+                self.run(5 * SECOND)?;
+            }
+            if !self.is_in_sync(group) {
+                self.oracle.violate(Invariant::L2, self.now, format!("the replica of group {group} is not in sync"));
+            }
+        }
+        self.check_invariants()
+    }
+
+    /// Stops checking for data loss, because the core cannot prevent it from here on.
+    pub(crate) fn excuse_data(&mut self) {
+        self.data.iter_mut().for_each(|data| data.excused = true);
+    }
+
+    pub(crate) fn forget_grants(&mut self, node: usize) {
+        self.data.iter_mut().filter_map(|data| data.forgot.get_mut(node)).for_each(|forgot| *forgot = true);
+    }
+
+    pub(crate) fn lose_log_tail(&mut self, node: usize) {
+        for half in self.data.iter_mut().filter_map(|data| data.replicas.get_mut(node)) {
+            half.has = half.has.saturating_sub(10);
+        }
+    }
+
+    /// Does a start that has failed wait for the peer to catch up? As in hands, it does so for a minute at most.
+    pub(crate) fn keeps_primary(&self, node: usize, group: usize) -> bool {
+        let resource = &self.nodes[node].resources[group];
+        let steer = self.data[group].replicas.get(node).and_then(|half| half.steer);
+        let fails = resource.faults.start_fails > 0 && self.now < resource.held_since + 60 * SECOND;
+        fails && steer.is_some_and(|(steer, _)| steer.keep_primary)
+    }
+
+    /// Is the node a primary? The replica is the group's first resource, so it is promoted while any part of the group
+    /// runs.
+    fn writes(&self, node: usize, group: usize) -> bool {
+        self.nodes[node].resources[group].found != GroupCondition::Stopped
+    }
+
+    pub(crate) fn steer(&mut self, node: usize, id: GroupId, steer: ReplicaInstruction) {
+        let group = self.plan.groups().iter().position(|group| group.id == id);
+        if self.nodes[node].hands_up
+            && let Some(group) = group
+        {
+            self.data[group].replicas[node].steer = Some((steer, false));
+        }
+    }
+
+    /// Promotes a replica. Its commits wait for the peer until the core makes it standalone.
+    pub(crate) fn promote(&mut self, node: usize, group: usize) {
+        if self.plan.groups()[group].replica.is_some() && !self.writes(node, group) {
+            let half = &mut self.data[group].replicas[node];
+            (half.alone, half.follows, half.has_followed) = (false, false, false);
+            half.steer.iter_mut().for_each(|(_, done)| *done = false);
+        }
+    }
+
+    /// Resets what the hands process knew about replicas. Without power, replication stops too.
+    pub(crate) fn reset_replicas(&mut self, node: usize, power: bool) {
+        for group in self.replicated_groups() {
+            let half = &mut self.data[group].replicas[node];
+            (half.steer, half.told, half.follows) = (None, None, half.follows && power);
+        }
+    }
+
+    pub(crate) fn begin_replication(&mut self) {
+        if !self.replicated_groups().is_empty() {
+            self.push(self.now, ScheduledEvent::Replication);
+        }
+    }
+
+    pub(crate) fn replication_round(&mut self) {
+        let lan = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
+        let runs = |node: usize| self.nodes[node].view.powered && self.nodes[node].frozen.is_none();
+        let awake = [runs(0), runs(1)];
+        let meet = awake == [true; 2] && lan.is_some_and(|link| self.hosts_connected(0, 1, link));
+        for group in self.replicated_groups() {
+            for node in (0..2).filter(|node| awake[*node]) {
+                self.run_verbs(node, group, meet);
+                self.commit(node, group, meet);
+            }
+        }
+        let pause = self.random.below(150) + 20;
+        self.push(self.now + pause * MS, ScheduledEvent::Replication);
+    }
+
+    fn streams(&self, writer: usize, group: usize, meet: bool) -> bool {
+        let sound = self.nodes[writer].resources[group].down.is_none();
+        meet && sound && self.writes(writer, group) && self.data[group].replicas[1 - writer].follows
+    }
+
+    fn run_verbs(&mut self, node: usize, group: usize, meet: bool) {
+        let (writes, source) = (self.writes(node, group), meet && self.writes(1 - node, group));
+        let data = &mut self.data[group];
+        if !self.nodes[node].hands_up {
+            return;
+        }
+        let Some((steer, done)) = data.replicas[node].steer else { return };
+        // Rejoining discards commits if the primary lacks them and has committed nothing since.
+        let drops = data.replicas[node].has == data.committed && data.replicas[1 - node].has != data.committed;
+        let drops = (drops || data.replicas[node].orphans) && !data.is_misled();
+        let half = &mut data.replicas[node];
+        match steer.role {
+            ReplicaRole::Standalone | ReplicaRole::Synchronous if writes && !done => {
+                half.alone = steer.role == ReplicaRole::Standalone
+            }
+            ReplicaRole::Rejoin { aside } if !writes && !half.follows && source => {
+                half.follows = true;
+                // From here on there is one history.
+                data.replicas.iter_mut().for_each(|half| half.orphans = false);
+                if drops && !aside {
+                    let what = format!(
+                        "{} discards committed writes of group {group} without keeping a backup",
+                        self.nodes[node].name
+                    );
+                    self.oracle.violate(Invariant::D1, self.now, what);
+                }
+            }
+            _ => {}
+        }
+        let writer = if writes { node } else { 1 - node };
+        let halves = &self.data[group].replicas;
+        let fit = match self.streams(writer, group, meet) {
+            _ if writes && self.nodes[node].resources[group].down.is_some() => Err("it does not run".to_owned()),
+            true if !halves[writer].alone && halves[0].has == halves[1].has => Ok(SyncState::InSync),
+            true => Ok(SyncState::Behind(0)),
+            false => Ok(SyncState::Unknown),
+        };
+        let mut facts = Box::<ReplicaFacts>::default();
+        if self.plan.groups()[group].replica.is_some_and(|copy| copy.reports) {
+            let at_rest = !writes && fit == Ok(SyncState::Unknown);
+            let position = at_rest.then_some(LogPosition { timeline: 1, offset: halves[node].has });
+            facts.data = DataState { identity: Some(1), position, origin: false, follower: halves[node].has_followed };
+        }
+        let (half, sight) =
+            (&mut self.data[group].replicas[node], ReplicaObservation { serial: steer.serial, writes, fit, facts });
+        half.steer = Some((steer, true));
+        if half.told.replace(sight.clone()).as_ref() != Some(&sight) {
+            self.input(node, Input::ReplicaObserved { group: self.plan.groups()[group].id, sight });
+        }
+    }
+
+    /// Commits a write if the node can, and checks D1: a primary that commits has all earlier committed writes.
+    fn commit(&mut self, node: usize, group: usize, meet: bool) {
+        let (streams, sound) = (self.streams(node, group, meet), self.nodes[node].resources[group].down.is_none());
+        let (writes, late) = (self.writes(node, group), self.random.chance(500));
+        let risk = self.plan.groups()[group].replica.is_some_and(|copy| copy.risk);
+        let data = &mut self.data[group];
+        let alone = data.replicas[node].alone;
+        if !writes || !sound || !alone && !streams {
+            return;
+        }
+        let lacks = data.replicas[node].has != data.committed;
+        data.replicas[1 - node].orphans |= lacks && !data.replicas[1 - node].follows;
+        data.committed += 1;
+        data.replicas[node].has = data.committed;
+        if streams && !(alone && late) {
+            data.replicas[1 - node].has = data.committed;
+            data.replicas[1 - node].has_followed = true;
+        }
+        data.lost |= lacks;
+        data.excused |= lacks && self.witness.is_forked();
+        if lacks && !data.is_misled() && !risk {
+            let what = format!(
+                "{} commits a write of group {group}, but lacks earlier committed writes",
+                self.nodes[node].name
+            );
+            self.oracle.violate(Invariant::D1, self.now, what);
+        }
+    }
+}

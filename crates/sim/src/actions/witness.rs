@@ -1,0 +1,246 @@
+//! The witness of a pair: the real witness logic on a simulated host, the network path to it, and addresses that a node
+//! withholds without quorum. See witness/store.rs for witness stores.
+
+mod store;
+
+pub(crate) use store::SimStoreOperation;
+
+use crate::actions::count_cause;
+use crate::clock::MS;
+use crate::network::SimLinkKind;
+use crate::plan::ClusterPlan;
+use crate::run::nanos;
+use crate::script::{LastingFault, SimWitnessFault};
+use crate::world::{ScheduledEvent, SimWorld};
+use store::{SimStore, SimStoreRequest};
+use systole_core::status::WitnessedNode;
+use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoter, WitnessVoter};
+
+#[derive(Debug, Clone)]
+pub(crate) struct SimWitness {
+    machine: Option<WitnessVoter>,
+    lives: u64,
+    /// Idle time that was skipped. The clock of the witness machine does not count it.
+    pub(crate) skipped: u64,
+    folder: SimStore,
+    /// The cached view that the second node has instead of the store.
+    cache: Option<SimStore>,
+    backup: Option<SimStore>,
+    faults: WitnessFaultCounts,
+    /// When a fault of the witness last began or ended.
+    pub(crate) troubled_at: Option<u64>,
+    /// A node has lost its quorum state, or the store has created an entry twice or lost a write. No quorum rule is
+    /// safe then.
+    pub(crate) misled: bool,
+}
+
+/// Counts of active faults.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct WitnessFaultCounts {
+    down: u32,
+    mute: u32,
+    full: u32,
+    agreeable: u32,
+    loses_writes: u32,
+    shared: u32,
+    slow_ms: u64,
+    /// For each node, the faults that block all traffic. `filtered` counts those that block only heartbeats.
+    cut: [u32; 2],
+    filtered: [u32; 2],
+}
+
+/// A message in flight between a node and the witness.
+#[derive(Debug, Clone)]
+pub(crate) enum WitnessTraffic {
+    Beat(Message),
+    Answer(Message),
+    Request(SimStoreRequest),
+    /// A store's response, for this incarnation of the hands process.
+    Reply(u64, Input),
+}
+
+impl SimWitness {
+    pub(crate) fn of(plan: &ClusterPlan) -> SimWitness {
+        let (folder, ailments) = (SimStore::marked(1), WitnessFaultCounts::default());
+        SimWitness {
+            machine: machine(plan, 1, 0),
+            lives: 1,
+            skipped: 0,
+            folder,
+            cache: None,
+            backup: None,
+            faults: ailments,
+            troubled_at: None,
+            misled: false,
+        }
+    }
+
+    pub(crate) fn repair(&mut self, now: u64) {
+        (self.faults, self.troubled_at) = (WitnessFaultCounts::default(), Some(now));
+        (self.cache, self.backup) = (None, None);
+    }
+
+    /// Does each node see a store of its own, outside a trial of readiness? Both can then get the same write grant.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.misled && self.cache.is_some()
+    }
+
+    /// Has the witness been free of faults since then?
+    pub(crate) fn is_healthy_since(&self, since: u64) -> bool {
+        self.faults == WitnessFaultCounts::default()
+            && self.cache.is_none()
+            && self.troubled_at.is_none_or(|at| at < since)
+    }
+}
+
+fn machine(plan: &ClusterPlan, life: u64, now: u64) -> Option<WitnessVoter> {
+    let ThirdVoter::Daemon(name) = plan.third()? else { return None };
+    Some(WitnessVoter::new(name.clone(), [plan.name(0).clone(), plan.name(1).clone()], Generation(life), clock(now)))
+}
+
+/// The witness's clock runs as fast as allowed, which is the worst case for a lease.
+fn clock(now: u64) -> Moment {
+    Moment(now + now / 100)
+}
+
+impl SimWorld {
+    pub(crate) fn set_witness_fault(&mut self, trouble: LastingFault, on: bool) {
+        let ailments = &mut self.witness.faults;
+        let causes = match trouble {
+            LastingFault::Witness(SimWitnessFault::Down) => Some(&mut ailments.down),
+            LastingFault::Witness(SimWitnessFault::Mute) => Some(&mut ailments.mute),
+            LastingFault::Witness(SimWitnessFault::Full) => Some(&mut ailments.full),
+            LastingFault::Witness(SimWitnessFault::NotAtomic) => Some(&mut ailments.agreeable),
+            LastingFault::Witness(SimWitnessFault::LosesWrites) => Some(&mut ailments.loses_writes),
+            LastingFault::Witness(SimWitnessFault::Shared) => Some(&mut ailments.shared),
+            LastingFault::Witness(SimWitnessFault::CutFrom { node }) | LastingFault::Alone { node } => {
+                ailments.cut.get_mut(node)
+            }
+            LastingFault::Filtered { node } => ailments.filtered.get_mut(node),
+            LastingFault::Witness(SimWitnessFault::Slow { ms }) => {
+                ailments.slow_ms = if on { ms } else { 0 };
+                None
+            }
+            LastingFault::Witness(SimWitnessFault::Cached) => {
+                (self.witness.cache, self.witness.misled) = (on.then(|| self.witness.folder.clone()), true);
+                None
+            }
+            LastingFault::Witness(SimWitnessFault::Restored) => {
+                let backup = std::mem::replace(&mut self.witness.backup, on.then(|| self.witness.folder.clone()));
+                if let Some(backup) = backup
+                    && !on
+                {
+                    (self.witness.folder, self.witness.misled) = (backup, true);
+                }
+                None
+            }
+            _ => return,
+        };
+        causes.into_iter().for_each(|causes| count_cause(causes, on));
+        self.witness.troubled_at = Some(self.now);
+    }
+
+    pub(crate) fn witness_forgets(&mut self) {
+        self.trace(|_| "the witness loses its state".into());
+        let witness = &mut self.witness;
+        witness.lives += 1;
+        // Every other time its disk is lost too.
+        let book =
+            witness.machine.take().and_then(|machine| machine.grants).filter(|_| witness.lives.is_multiple_of(2));
+        witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
+        witness.machine.iter_mut().for_each(|machine| machine.grants.clone_from(&book));
+        (witness.folder, witness.troubled_at) = (SimStore::marked(witness.lives as u32), Some(self.now));
+    }
+
+    /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.
+    /// `restarts`: a node has announced a restart, for which the witness waits longer than deadtime.
+    pub(crate) fn witness_is_counting(&self, round_trip: u64, restarts: bool) -> bool {
+        let Some(machine) = &self.witness.machine else { return false };
+        let over = nanos(self.plan.timing().deadtime()) + round_trip;
+        let since_trouble = self.now - self.witness.troubled_at.unwrap_or(0);
+        let counting = |node: &WitnessedNode| {
+            node.last_beat_ms.map_or(since_trouble < over, |ms| (round_trip / MS..over / MS).contains(&ms))
+        };
+        restarts || machine.status(clock(self.now - self.witness.skipped)).iter().any(counting)
+    }
+
+    /// Does the node reach the witness, which is on the first network?
+    fn reaches_witness(&self, node: usize) -> bool {
+        let network = self.links.iter().position(|(_, medium)| *medium == SimLinkKind::Lan);
+        let ailments = &self.witness.faults;
+        ailments.down == 0 && ailments.cut[node] == 0 && network.is_none_or(|link| self.is_reached(node, link))
+    }
+
+    fn witness_latency(&mut self) -> u64 {
+        self.random.span(0, 1) + self.random.below((self.conditions.delay_ms + self.witness.faults.slow_ms) * MS + 1)
+    }
+
+    fn schedule_witness_traffic(&mut self, node: usize, after: u64, traffic: WitnessTraffic) {
+        self.push(self.now + after, ScheduledEvent::Witness { node, traffic: Box::new(traffic) });
+    }
+
+    /// Sends a frame between a node and the witness host, in either direction.
+    fn send_frame(&mut self, node: usize, traffic: WitnessTraffic) {
+        let passes = self.reaches_witness(node) && self.witness.faults.filtered[node] == 0;
+        if passes && self.nodes[node].wrong_key == 0 && !self.random.chance(self.conditions.lost()) {
+            let way = self.witness_latency();
+            self.schedule_witness_traffic(node, way, traffic);
+        }
+    }
+
+    pub(crate) fn send_to_witness(&mut self, node: usize, said: &Message) {
+        if self.witness.machine.is_some() {
+            self.send_frame(node, WitnessTraffic::Beat(said.clone()));
+        }
+    }
+
+    pub(crate) fn deliver_witness_traffic(&mut self, node: usize, traffic: WitnessTraffic) {
+        match traffic {
+            WitnessTraffic::Beat(beat) => {
+                let SimWitness { machine, lives, faults: ailments, .. } = &mut self.witness;
+                if let Some(machine) = machine.as_mut()
+                    && ailments.full == 0
+                {
+                    machine.grants = machine.next_grants(&beat, || *lives as u32).or(machine.grants.take());
+                }
+                if let Some(machine) = machine {
+                    machine.disk_failed = ailments.full > 0;
+                }
+                let now = clock(self.now - self.witness.skipped);
+                let answer = self.witness.machine.as_mut().and_then(|machine| machine.receive(now, &beat));
+                if let Some(answer) = answer
+                    && (self.witness.faults.mute == 0 || self.random.chance(500))
+                {
+                    self.send_frame(node, WitnessTraffic::Answer(answer));
+                }
+            }
+            WitnessTraffic::Answer(message) if self.nodes[node].frozen.is_none() => {
+                self.input(node, Input::Received { link: self.links[0].0.clone(), message });
+            }
+            WitnessTraffic::Request(request) => self.deliver_store_request(node, request),
+            WitnessTraffic::Reply(hands_life, input) if self.nodes[node].hands_incarnation == hands_life => {
+                self.input(node, input);
+            }
+            WitnessTraffic::Answer(_) | WitnessTraffic::Reply(..) => {}
+        }
+    }
+
+    /// Removes the addresses of these groups, and restores all others that were withheld.
+    pub(crate) fn withhold(&mut self, index: usize, groups: &[GroupId]) {
+        let node = &mut self.nodes[index];
+        if !node.hands_up {
+            return;
+        }
+        for (group, resource) in node.settings.groups.iter().zip(&mut node.resources) {
+            // Hands still counts an expired address as its own, and adds it again together with withheld ones.
+            let has_expired =
+                groups.contains(&group.id) && !resource.holds && !resource.taken_away && resource.expired.is_some();
+            if let Some(before) = resource.expired.take_if(|_| has_expired) {
+                resource.found = if resource.down.is_some() { resource.found } else { before };
+            }
+            let there = resource.holds || resource.withheld || has_expired;
+            resource.withheld = there && groups.contains(&group.id);
+            resource.holds = there && !resource.withheld;
+        }
+    }
+}

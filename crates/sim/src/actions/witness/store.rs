@@ -1,0 +1,177 @@
+//! A simulated witness store: each numbered entry can be created only once, and responses may be late or lost.
+
+use super::WitnessTraffic;
+use crate::clock::{MS, SECOND};
+use crate::world::SimWorld;
+use std::collections::BTreeMap;
+use systole_core::quorum::vote::{NodeIndex, StoreChallenge};
+use systole_core::replica::grant::{GrantTerm, WriteGrant};
+use systole_core::{
+    ChallengeResult, ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, StoreFault, StoreHead,
+};
+
+/// The timeout of a request.
+const DEADLINE_NS: u64 = 10 * SECOND;
+/// The retransmission delay of the connection.
+const RETRANSMIT_NS: u64 = 200 * MS;
+
+#[derive(Debug, Clone)]
+pub(super) struct SimStore {
+    newest: StoreHead,
+    /// The node that created the newest entry, and whether that entry votes its peer dead.
+    maker: Option<(usize, bool)>,
+    lines: BTreeMap<GroupId, GrantTerm>,
+    /// The newest challenge of each node.
+    challenges: BTreeMap<usize, StoreChallenge>,
+}
+
+impl SimStore {
+    pub(super) fn marked(mark: u32) -> SimStore {
+        SimStore {
+            newest: StoreHead { identity: mark, number: 0 },
+            maker: None,
+            lines: BTreeMap::new(),
+            challenges: BTreeMap::new(),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SimStoreRequest {
+    hands_life: u64,
+    until: u64,
+    wish: SimStoreOperation,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum SimStoreOperation {
+    Row(Option<NewStoreEntry>),
+    /// Requests the write grant of this replica for this term.
+    Right(GroupId, u64),
+    Challenge(ChallengeStep),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SimStoreError {
+    #[error("No space left on device")]
+    Full,
+    #[error("the store does not create files atomically")]
+    NotAtomic,
+    #[error("{0}")]
+    Fault(StoreFault),
+}
+
+impl SimWorld {
+    pub(crate) fn request_store(&mut self, node: usize, wish: SimStoreOperation) {
+        let request =
+            SimStoreRequest { hands_life: self.nodes[node].hands_incarnation, until: self.now + DEADLINE_NS, wish };
+        let way = MS + self.witness_latency();
+        self.schedule_witness_traffic(node, way, WitnessTraffic::Request(request));
+    }
+
+    pub(super) fn deliver_store_request(&mut self, node: usize, request: SimStoreRequest) {
+        let reply = |reply| WitnessTraffic::Reply(request.hands_life, Input::Reply(reply));
+        let failed = |why: &str| match request.wish {
+            SimStoreOperation::Row(_) => NetworkResponse::Store { answer: Err(why.into()) },
+            SimStoreOperation::Right(copy, _) => NetworkResponse::Grant { copy, line: None },
+            SimStoreOperation::Challenge(_) => {
+                NetworkResponse::Challenged { result: ChallengeResult::Error(why.into()) }
+            }
+        };
+        if !self.reaches_witness(node) || self.random.chance(self.conditions.loss) {
+            let gives_up = self.now >= request.until || self.nodes[node].hands_incarnation != request.hands_life;
+            let traffic = if gives_up { reply(failed("no response")) } else { WitnessTraffic::Request(request) };
+            return self.schedule_witness_traffic(node, RETRANSMIT_NS, traffic);
+        }
+        self.swap_cache(node);
+        let answer = match request.wish {
+            SimStoreOperation::Row(create) => {
+                NetworkResponse::Store { answer: self.store_lease(node, create).map_err(|error| error.to_string()) }
+            }
+            SimStoreOperation::Right(copy, number) => {
+                NetworkResponse::Grant { copy, line: self.store_grant(node, copy, number) }
+            }
+            SimStoreOperation::Challenge(step) => {
+                NetworkResponse::Challenged { result: self.store_challenge(node, step) }
+            }
+        };
+        self.swap_cache(node);
+        let lost = self.witness.faults.mute > 0 && self.random.chance(500);
+        let way = MS + self.witness_latency();
+        self.schedule_witness_traffic(node, way, reply(if lost { failed("the connection was lost") } else { answer }));
+    }
+
+    /// Swaps the store with the second node's cached view. A second call swaps them back.
+    fn swap_cache(&mut self, node: usize) {
+        if let Some(cache) = self.witness.cache.as_mut().filter(|_| node == 1) {
+            std::mem::swap(cache, &mut self.witness.folder);
+        }
+    }
+
+    fn store_challenge(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
+        let (ailments, challenges) = (&self.witness.faults, &mut self.witness.folder.challenges);
+        if ailments.full > 0 {
+            return ChallengeResult::Error(SimStoreError::Full.to_string());
+        }
+        let ChallengeStep::Verify(announced) = step else {
+            if ailments.loses_writes > 0 {
+                return ChallengeResult::Failed(StoreFault::LostWrite);
+            }
+            if ailments.shared > 0 {
+                return ChallengeResult::Failed(StoreFault::ForeignWriter);
+            }
+            let number = challenges.get(&node).map_or(0, |newest| newest.number) + 1;
+            let challenge = StoreChallenge { number, value: self.random.number() as u32 };
+            challenges.insert(node, challenge);
+            return ChallengeResult::Posted(challenge);
+        };
+        match challenges.iter().find(|(writer, _)| **writer != node).map(|(_, found)| *found) {
+            Some(found) if found.number > announced.number => ChallengeResult::Superseded,
+            Some(found) if found == announced && ailments.agreeable == 0 => ChallengeResult::Verified,
+            _ => ChallengeResult::Failed(StoreFault::NotShared),
+        }
+    }
+
+    fn store_grant(&mut self, node: usize, copy: GroupId, number: u64) -> Option<(u32, GrantTerm)> {
+        let seat = NodeIndex::of(self.plan.name(node), &self.nodes[node].settings.nodes);
+        let is_writable = self.witness.faults.full == 0 && self.witness.faults.loses_writes == 0;
+        if !is_writable {
+            return None;
+        }
+        let folder = &mut self.witness.folder;
+        let line = folder.lines.entry(copy).or_insert(GrantTerm::UNKNOWN);
+        if line.number < number {
+            *line = GrantTerm { number, grant: WriteGrant::Of(seat) };
+        }
+        Some((folder.newest.identity, *line))
+    }
+
+    fn store_lease(
+        &mut self,
+        node: usize,
+        create: Option<NewStoreEntry>,
+    ) -> Result<(StoreHead, EntryOrigin), SimStoreError> {
+        let witness = &mut self.witness;
+        let (folder, agreeable) = (&mut witness.folder, witness.faults.agreeable > 0);
+        if witness.faults.full > 0 {
+            return Err(SimStoreError::Full);
+        }
+        if witness.faults.shared > 0 {
+            (folder.newest.number, folder.maker) = (folder.newest.number + 1, None);
+            witness.misled = true;
+        }
+        match create {
+            Some(_) if witness.faults.loses_writes > 0 => return Err(SimStoreError::Fault(StoreFault::LostWrite)),
+            // Every check tries to create the same file twice.
+            None if agreeable => return Err(SimStoreError::NotAtomic),
+            Some(NewStoreEntry { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
+                witness.misled |= number == folder.newest.number;
+                (folder.newest.number, folder.maker) = (number, Some((node, out)));
+                return Ok((folder.newest, EntryOrigin::AsAsked));
+            }
+            _ => {}
+        }
+        let against = folder.maker.is_some_and(|(maker, out)| maker != node && out);
+        Ok((folder.newest, if against { EntryOrigin::Against } else { EntryOrigin::Otherwise }))
+    }
+}

@@ -1,0 +1,63 @@
+//! The send queue of a serial link. As in the daemon, a newer heartbeat replaces one that is still waiting.
+
+use crate::clock::{MS, SECOND};
+use crate::network::frame::InFlightFrame;
+use systole_core::MessageBody;
+
+/// A heartbeat waits while the link's backlog is longer than this.
+pub(crate) const QUEUE: u64 = 50 * MS;
+
+/// One direction of a serial link.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SimSerialQueue {
+    busy_until: u64,
+    /// The heartbeats that had to wait and have not arrived yet.
+    waited: Vec<WaitingBeat>,
+}
+
+#[derive(Debug, Clone)]
+struct WaitingBeat {
+    /// A newer heartbeat can replace this one until then.
+    until: u64,
+    arrives: u64,
+    newer: Option<InFlightFrame>,
+}
+
+impl SimSerialQueue {
+    /// Queues a frame, and returns its transit time. Returns `None` if it is dropped or replaces a waiting heartbeat.
+    pub(crate) fn enqueue(&mut self, said: &MessageBody, parcel: &InFlightFrame, baud: u64, now: u64) -> Option<u64> {
+        let begins = self.busy_until.max(now);
+        let arrives = begins + parcel.len() as u64 * 10 * SECOND / baud;
+        match said {
+            // The traffic on a busy link already makes this node known.
+            MessageBody::ReqNodes if begins > now => return None,
+            MessageBody::Status { .. } => {
+                if let Some(older) = self.waited.last_mut().filter(|older| older.until > now) {
+                    older.newer = Some(parcel.clone());
+                    return None;
+                }
+                let until = begins.saturating_sub(QUEUE);
+                self.waited.retain(|older| older.arrives > now);
+                self.waited.extend((until > now).then_some(WaitingBeat { until, arrives, newer: None }));
+            }
+            _ => {}
+        }
+        self.busy_until = arrives;
+        Some(arrives - now)
+    }
+
+    /// Delays everything on the line. `edit` is applied to the heartbeats that wait.
+    pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut InFlightFrame)) {
+        self.busy_until += span;
+        for beat in &mut self.waited {
+            (beat.until, beat.arrives) = (beat.until + span, beat.arrives + span);
+            beat.newer.iter_mut().for_each(&edit);
+        }
+    }
+
+    /// Returns the frame that actually arrives: `parcel`, or the heartbeat that replaced it.
+    pub(crate) fn deliver(&mut self, parcel: InFlightFrame, now: u64) -> InFlightFrame {
+        let waited = self.waited.iter_mut().find(|beat| beat.arrives == now);
+        waited.and_then(|beat| beat.newer.take()).unwrap_or(parcel)
+    }
+}

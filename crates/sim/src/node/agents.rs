@@ -1,0 +1,129 @@
+//! The actual state of the groups on a node, and the faults of their agents. The node's core may believe something
+//! else.
+
+pub(crate) mod warm;
+
+use crate::actions::SimAddressLifetime;
+use systole_core::{GroupCondition, JobId, JobKind};
+
+/// One group on one node.
+#[derive(Debug, Clone)]
+pub struct SimResource {
+    /// The service address is up on this node.
+    pub holds: bool,
+    /// The condition that an inspection would find.
+    pub found: GroupCondition,
+    /// When the address was added.
+    pub(crate) held_since: u64,
+    /// The end of the node's current ARP probe for the address.
+    pub(crate) asked_until: u64,
+    /// The job under way.
+    pub job: Option<(JobId, JobKind)>,
+    /// The newest job, with the incarnation of the hands process that received it.
+    pub(crate) newest: Option<(u64, JobId)>,
+    /// The active faults of the agents and the service.
+    pub faults: AgentFaultCounts,
+    /// The last start reported success, but the service does not run.
+    pub lied: bool,
+    /// The number of the current failure, while the service is dead or hung.
+    pub down: Option<u64>,
+    pub(crate) downs: u64,
+    /// The group's warm service runs on this node.
+    pub warm: bool,
+    /// The number of the failure that was last reported to the core.
+    pub(crate) told: Option<u64>,
+    /// An operator has stopped the group by hand, and no job has changed it since.
+    pub taken_away: bool,
+    /// The address is removed until the node regains quorum.
+    pub(crate) withheld: bool,
+    /// The condition before the address expired, unless something else has happened since.
+    pub(crate) expired: Option<GroupCondition>,
+    /// The lifetime of the address while it is not being renewed.
+    pub lifetime: Option<SimAddressLifetime>,
+}
+
+/// The faults of a group's agents and service on one node, as counts of active faults.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct AgentFaultCounts {
+    /// The number of active faults that make a start fail.
+    pub start_fails: u32,
+    /// A stop fails and leaves everything as it is.
+    pub stop_fails: u32,
+    /// An agent hangs until it is killed at its timeout.
+    pub hangs: u32,
+    /// Agents take most of their timeout.
+    pub slow: u32,
+    /// A start reports success, but the service does not run.
+    pub start_lies: u32,
+    /// An agent reports a running service as stopped.
+    pub status_lies: u32,
+    /// Half of all agents die during their job.
+    pub dies: u32,
+    /// The service crashes soon after each start, which is detected at once.
+    pub service_dies: u32,
+    /// The service hangs soon after each start, which is detected after two failed health checks.
+    pub service_hangs: u32,
+    /// The port of the running service refuses clients.
+    pub port_refuses: u32,
+    /// The clients' network does not reach this node.
+    pub unreachable: u32,
+    /// The service runs here, wherever its group is.
+    pub stray: u32,
+    /// A stop reports success without stopping anything. No cluster survives that, so only the tests of the oracle use
+    /// it.
+    pub stop_lies: bool,
+}
+
+impl SimResource {
+    pub(crate) fn nothing() -> SimResource {
+        SimResource {
+            holds: false,
+            found: GroupCondition::Stopped,
+            held_since: 0,
+            asked_until: 0,
+            job: None,
+            newest: None,
+            faults: AgentFaultCounts::default(),
+            lied: false,
+            down: None,
+            downs: 0,
+            warm: false,
+            told: None,
+            taken_away: false,
+            withheld: false,
+            expired: None,
+            lifetime: None,
+        }
+    }
+
+    /// Is the warm service running and healthy?
+    pub(crate) fn is_ready(&self) -> bool {
+        self.warm && self.down.is_none()
+    }
+
+    /// Removes the address because its lifetime has ended.
+    pub(crate) fn expire(&mut self) {
+        let before = self.found;
+        self.taken_away = false;
+        self.lose_address();
+        self.expired = Some(before);
+    }
+
+    /// Removes the address, and leaves the services running.
+    pub(crate) fn lose_address(&mut self) {
+        self.expired = None;
+        if std::mem::take(&mut self.withheld) || self.holds {
+            self.holds = false;
+            self.found =
+                if self.found == GroupCondition::Stopped { GroupCondition::Stopped } else { GroupCondition::Partial };
+        }
+    }
+
+    /// Resets the state after a power failure.
+    pub(crate) fn vanish(&mut self) {
+        self.expired = None;
+        (self.holds, self.found, self.job) = (false, GroupCondition::Stopped, None);
+        (self.lied, self.taken_away, self.down) = (false, false, None);
+        (self.warm, self.told, self.lifetime, self.withheld) = (false, None, None, false);
+    }
+}

@@ -1,0 +1,53 @@
+//! The results of jobs for groups with warm services, which run on every node.
+
+use super::SimResource;
+use crate::node::jobs::end_stop;
+use systole_core::{GroupCondition, JobOutcome};
+
+/// Removes the address, and leaves the warm service as it is.
+pub(crate) fn end_yield(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.stop_lies {
+        return JobOutcome::Done;
+    }
+    if resource.faults.stop_fails > 0 {
+        // The group may have other services, which fail to stop.
+        return end_stop(resource);
+    }
+    (resource.holds, resource.withheld, resource.found) = (false, false, GroupCondition::Stopped);
+    JobOutcome::Done
+}
+
+/// Completes a start for which only the address was missing.
+pub(crate) fn end_take(resource: &mut SimResource) -> JobOutcome {
+    (resource.found, resource.lied) = (GroupCondition::Running, false);
+    JobOutcome::Done
+}
+
+/// Completes the start of a warm service. A `bound` service listens only on the service address, and fails without it.
+pub(crate) fn end_warm(resource: &mut SimResource, bound: bool) -> JobOutcome {
+    let manners = resource.faults;
+    if bound && !resource.holds && manners.hangs == 0 {
+        (resource.warm, resource.down) = (false, None);
+        return JobOutcome::Failed { why: "apache2: cannot assign requested address".into() };
+    }
+    if manners.start_fails == 0 && manners.hangs == 0 {
+        resource.lied = manners.start_lies > 0;
+        (resource.warm, resource.down) = (!resource.lied, None);
+        return JobOutcome::Done;
+    }
+    match end_cool(resource) {
+        JobOutcome::Done => JobOutcome::Failed { why: "apache2: exit code 1".into() },
+        other => other,
+    }
+}
+
+pub(crate) fn end_cool(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.stop_lies {
+        return JobOutcome::Done;
+    }
+    if resource.faults.stop_fails > 0 || resource.faults.hangs > 0 {
+        return JobOutcome::Stuck { why: "apache2: failed to stop".into() };
+    }
+    (resource.warm, resource.down) = (false, None);
+    JobOutcome::Done
+}

@@ -1,0 +1,291 @@
+//! The simulated hands process and its agents: jobs that take time, fail or hang, and the death of either daemon
+//! process.
+
+use crate::actions::{PendingWrite, SimAddressLifetime};
+use crate::clock::{MS, SECOND};
+use crate::node::agents::{SimResource, warm};
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{Generation, GroupCondition, Input, Job, JobId, JobKind, JobOutcome, Message};
+
+/// The limit at which a hung agent is killed.
+const LIMIT_NS: u64 = 20 * SECOND;
+
+impl SimWorld {
+    pub(crate) fn begin_job(&mut self, index: usize, job: Job) {
+        let Some(group) = self.nodes[index].settings.groups.iter().position(|g| g.id == job.group) else { return };
+        self.check_job(index, &job);
+        let newest = Some((self.nodes[index].hands_incarnation, job.id));
+        if job.addresses_first && self.nodes[index].hands_up {
+            let resource = &mut self.nodes[index].resources[group];
+            resource.lose_address();
+            if resource.newest == newest {
+                // The stop that is under way goes on, and one that has just ended is not repeated.
+                return;
+            }
+        }
+        if job.kind == JobKind::Start {
+            self.starts += 1;
+            if !self.nodes[index].resources[group].holds {
+                self.oracle.placed.remove(&group);
+            }
+            self.check_start(index, group);
+            self.check_fenced(index, group);
+            self.promote(index, group);
+        }
+        self.stops += u64::from(matches!(job.kind, JobKind::Stop | JobKind::Yield));
+        if !self.nodes[index].hands_up {
+            return;
+        }
+        if job.kind == JobKind::Announce {
+            return self.input_later(index, job.id, group, MS);
+        }
+        if let Some((old, _)) = self.nodes[index].resources[group].job.take() {
+            self.cancelled(index, group, old);
+        }
+        let resource = &self.nodes[index].resources[group];
+        let manners = resource.faults;
+        let moves = job.kind == JobKind::Yield || job.kind == JobKind::Start && resource.is_ready();
+        let span = match (manners.hangs, manners.slow) {
+            // Only the address moves, which needs no agent.
+            _ if moves && self.is_warm(group) => self.duration(1, 3),
+            (1.., _) => LIMIT_NS,
+            (0, 1..) => self.duration(3000, 15_000),
+            (0, 0) if let (JobKind::Start, Some(ms)) = (job.kind, self.plan.start_ms) => ms * MS,
+            (0, 0) => self.duration(5, 400),
+        };
+        let now = self.now;
+        let resource = &mut self.nodes[index].resources[group];
+        (resource.job, resource.newest) = (Some((job.id, job.kind)), newest);
+        resource.taken_away &= job.kind == JobKind::Inspect;
+        resource.expired = None;
+        if job.kind == JobKind::Start {
+            resource.held_since = if resource.holds { resource.held_since } else { now };
+            // From the first moment of a start the address may be there.
+            (resource.holds, resource.lifetime) = (true, None);
+            if resource.found == GroupCondition::Stopped {
+                resource.found = GroupCondition::Partial;
+            }
+        }
+        self.input_later(index, job.id, group, span);
+    }
+
+    fn input_later(&mut self, node: usize, id: JobId, group: usize, span: u64) {
+        let hands_life = self.nodes[node].hands_incarnation;
+        self.push(self.now + span, ScheduledEvent::JobEnds { node, hands_life, group, id });
+    }
+
+    fn cancelled(&mut self, index: usize, group: usize, id: JobId) {
+        let group = self.nodes[index].settings.groups[group].id;
+        // The core is being polled, so it receives this afterwards, as it would over the bridge.
+        let life = self.nodes[index].hands_incarnation;
+        self.late.push((index, life, Input::JobDone { id, group, outcome: JobOutcome::Cancelled }));
+    }
+
+    pub(crate) fn end_job(&mut self, index: usize, hands_life: u64, group: usize, id: JobId) {
+        if self.nodes[index].resources[group].job == Some((id, JobKind::Start)) && self.keeps_primary(index, group) {
+            return self.push(self.now + 50 * MS, ScheduledEvent::JobEnds { node: index, hands_life, group, id });
+        }
+        let (is_warm, bound) = (self.is_warm(group), self.plan.bound);
+        let node = &mut self.nodes[index];
+        if node.hands_incarnation != hands_life {
+            return;
+        }
+        let resource = &mut node.resources[group];
+        let dies = resource.faults.dies > 0 && self.random.chance(500);
+        let outcome = match resource.job {
+            Some((ours, _)) if ours == id && dies => {
+                resource.job = None;
+                JobOutcome::Cancelled
+            }
+            Some((ours, kind)) if ours == id => {
+                resource.job = None;
+                match kind {
+                    JobKind::Start if is_warm && resource.is_ready() => warm::end_take(resource),
+                    JobKind::Start => end_start(resource),
+                    JobKind::Stop => end_stop(resource),
+                    JobKind::Yield => warm::end_yield(resource),
+                    JobKind::Warm => warm::end_warm(resource, bound),
+                    JobKind::Cool => warm::end_cool(resource),
+                    JobKind::Inspect => JobOutcome::Found(inspect(resource)),
+                    JobKind::Announce => JobOutcome::Done,
+                }
+            }
+            // Announcements and cancelled jobs report no result.
+            _ => return,
+        };
+        if outcome == JobOutcome::Found(GroupCondition::Running) {
+            self.schedule_detection(index, group);
+        }
+        if outcome == JobOutcome::Done {
+            self.service_runs(index, group, id);
+            // Monitoring resumes, and finds any service that died during the job.
+            self.schedule_detection(index, group);
+        }
+        self.trace(|w| format!("{}: job on group {group} ends: {outcome:?}", w.nodes[index].name));
+        let id_of = self.nodes[index].settings.groups[group].id;
+        self.input(index, Input::JobDone { id, group: id_of, outcome });
+    }
+
+    /// Starts the hands process. It inspects all groups once its predecessor has finished.
+    pub(crate) fn hands_begin(&mut self, index: usize) {
+        let look = self.duration(10, 300);
+        let node = &self.nodes[index];
+        let (life, hands_life) = (node.incarnation, node.hands_incarnation);
+        let at = node.releasing_until.unwrap_or(0).max(self.now) + look;
+        self.push(at, ScheduledEvent::HandsReady { node: index, life, hands_life });
+    }
+
+    pub(crate) fn hands_ready(&mut self, index: usize, life: u64, hands_life: u64) {
+        let node = &mut self.nodes[index];
+        if node.core.is_none() || (node.incarnation, node.hands_incarnation) != (life, hands_life) {
+            return;
+        }
+        // After a freeze, the old process's release and the new one's start may be due in either order.
+        self.released(index, hands_life);
+        let node = &mut self.nodes[index];
+        node.hands_up = true;
+        // The new process does not know of addresses that its predecessor withheld.
+        node.resources.iter_mut().filter(|resource| resource.withheld).for_each(SimResource::lose_address);
+        let clock_now = node.clock.shows(self.now).0;
+        // The remaining lifetime of an address, in whole seconds as the kernel reports it.
+        let left = |right: SimAddressLifetime| u32::try_from(right.until.saturating_sub(clock_now) / SECOND).ok();
+        let lasts = |r: &SimResource| match (inspect(r), r.lifetime.and_then(left)) {
+            (GroupCondition::Running, Some(for_s @ 1..)) if r.holds => GroupCondition::Lasts { for_s },
+            (other, _) => other,
+        };
+        let found: Vec<_> = node.settings.groups.iter().zip(&node.resources).map(|(g, r)| (g.id, lasts(r))).collect();
+        let watch = &mut self.oracle.watches[index];
+        let until = |condition: &GroupCondition| match condition {
+            GroupCondition::Lasts { for_s } => Some(clock_now + u64::from(*for_s) * SECOND),
+            _ => None,
+        };
+        watch.leftovers = found.iter().filter_map(|(id, condition)| Some((*id, until(condition)?))).collect();
+        self.trace_line(true, |w| format!("{}: hands is up, finds {found:?}", w.nodes[index].name));
+        // Retry a write of the generation that failed at start-up.
+        if let Some(generation) =
+            self.nodes[index].generation_in_force().filter(|g| *g > self.nodes[index].disk.generation)
+        {
+            self.begin_write(index, PendingWrite::Own(Generation(generation)));
+        }
+        self.report_gaps(index);
+        self.report_arp_suppression(index);
+        self.restore_maintenance(index);
+        self.input(index, Input::HandsUp { found });
+        self.start_leader_checks(index);
+        self.resume_monitoring(index);
+    }
+
+    /// Kills the hands process and its running agents. Services keep running.
+    pub fn kill_hands(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        if node.core.is_none() || !node.hands_up {
+            return;
+        }
+        node.hands_up = false;
+        node.hands_incarnation += 1;
+        node.releasing_until = None;
+        node.pending_writes = 0;
+        node.resources.iter_mut().for_each(|r| (r.job, r.told) = (None, None));
+        self.reset_replicas(index, true);
+        self.trace(|w| format!("{}: hands is killed", w.nodes[index].name));
+        self.input(index, Input::HandsDown);
+        self.hands_begin(index);
+    }
+
+    /// Releases everything after the heart process has died: first the services, each within its timeout, then the
+    /// addresses, unless they have expired by then.
+    pub(crate) fn hands_release(&mut self, index: usize) {
+        let mut longest = 0;
+        for group in 0..self.nodes[index].resources.len() {
+            let span = self.duration(5, 400);
+            let lasts = self.plan.lifetime_s().is_some();
+            let resource = &mut self.nodes[index].resources[group];
+            (resource.holds, resource.taken_away) = (resource.holds && lasts, false);
+            resource.job = None;
+            if resource.found != GroupCondition::Stopped {
+                resource.found = GroupCondition::Partial;
+                longest = longest.max(if resource.faults.hangs > 0 { LIMIT_NS } else { span });
+            }
+        }
+        let node = &mut self.nodes[index];
+        let (at, hands_life) = (self.now + longest, node.hands_incarnation);
+        node.releasing_until = Some(at);
+        self.push(at, ScheduledEvent::Released { node: index, hands_life });
+    }
+
+    pub(crate) fn released(&mut self, index: usize, hands_life: u64) {
+        let releasing = self.nodes[index].releasing_until.take().is_some();
+        if releasing && self.nodes[index].hands_incarnation == hands_life {
+            for resource in &mut self.nodes[index].resources {
+                resource.holds = false;
+                if resource.faults.stop_fails == 0 && resource.faults.hangs == 0 {
+                    (resource.found, resource.warm, resource.down) = (GroupCondition::Stopped, false, None);
+                }
+            }
+            self.nodes[index].refuses_from = Some(self.now);
+            let (words, useful) = std::mem::take(&mut self.nodes[index].last_words);
+            let node = &self.nodes[index];
+            if node.core.is_none()
+                && self.now < useful
+                && node.resources.iter().all(|r| r.found == GroupCondition::Stopped)
+            {
+                self.send_shutdown_messages(index, &words);
+            }
+        }
+    }
+
+    /// Sends the shutdown messages that the heart process prepared.
+    fn send_shutdown_messages(&mut self, index: usize, words: &[Message]) {
+        self.trace(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
+        let forgot = self.oracle.is_forgetful(index);
+        for message in words {
+            self.oracle.said(index, message, None, self.now);
+            self.send(index, message);
+        }
+        if forgot {
+            // A new message from the old incarnation does not restore the lost state for the next one.
+            self.oracle.forgets(index, self.now);
+        }
+    }
+}
+
+/// Returns the result of an inspection, which sees the address directly but relies on agents for services.
+fn inspect(resource: &SimResource) -> GroupCondition {
+    if resource.down.is_some() && resource.told != resource.down && resource.faults.service_hangs > 0 && resource.holds
+    {
+        // A hung service looks as if it runs. An inspection includes the health check only for a service that has
+        // already failed.
+        return GroupCondition::Running;
+    }
+    if resource.faults.status_lies > 0 && resource.found == GroupCondition::Running {
+        return GroupCondition::Partial;
+    }
+    resource.found
+}
+
+fn end_start(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.start_fails == 0 && resource.faults.hangs == 0 {
+        // The address is up in any case. The agent's report about the service is believed.
+        resource.lied = resource.faults.start_lies > 0;
+        (resource.down, resource.warm) = (None, !resource.lied);
+        resource.found = if resource.lied { GroupCondition::Partial } else { GroupCondition::Running };
+        return JobOutcome::Done;
+    }
+    match end_stop(resource) {
+        JobOutcome::Done => JobOutcome::Failed { why: "apache2: exit code 1".into() },
+        other => other,
+    }
+}
+
+pub(crate) fn end_stop(resource: &mut SimResource) -> JobOutcome {
+    if resource.faults.stop_lies {
+        return JobOutcome::Done;
+    }
+    if resource.faults.stop_fails > 0 || resource.faults.hangs > 0 {
+        resource.found = GroupCondition::Partial;
+        return JobOutcome::Stuck { why: "apache2: failed to stop".into() };
+    }
+    (resource.holds, resource.found, resource.down) = (false, GroupCondition::Stopped, None);
+    (resource.warm, resource.withheld) = (false, false);
+    JobOutcome::Done
+}

@@ -1,0 +1,335 @@
+//! Compares the claims and events of nodes with the actual state: an idle node holds nothing, a group claimed as
+//! running does run, and epochs order the holders.
+
+use super::Invariant;
+use crate::clock::{MS, SECOND};
+use crate::world::SimWorld;
+use std::collections::{BTreeMap, BTreeSet};
+use systole_core::api::output::GroupChange;
+use systole_core::{
+    Beat, Claim, ClaimState, Event, Failback, Generation, GroupCause, GroupCondition, GroupId, Message, MessageBody,
+    NodeName, Sequence, StopCause,
+};
+
+/// The longest time for which a group may be claimed as starting or stopping without a job.
+const WORKLESS_NS: u64 = 3 * SECOND;
+
+/// The claims that a node has sent and received since it booted.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ClaimHistory {
+    said: BTreeMap<GroupId, Claim>,
+    /// The last claim received from each peer.
+    heard: BTreeMap<(usize, GroupId), Claim>,
+    /// The numbers of the heartbeats that carried those claims.
+    numbers: BTreeMap<usize, (Generation, Sequence)>,
+    /// The peers that last reported that they are shutting down.
+    leaving: BTreeSet<usize>,
+    /// The running claim with the highest epoch from each peer. This includes replays, because a frame that was never
+    /// delivered looks new.
+    held: BTreeMap<(usize, GroupId), Claim>,
+    /// The configuration digests in all heartbeats received, including replays.
+    digests: BTreeSet<(usize, u32)>,
+    /// Its own running time at the end of its last long stall.
+    woke_own: Option<u64>,
+    /// Since when each group has been claimed as starting or stopping without a job.
+    workless: BTreeMap<GroupId, u64>,
+}
+
+impl ClaimHistory {
+    /// Records an authentic heartbeat of any age.
+    pub(super) fn note_any_beat(&mut self, from: usize, beat: &Beat) {
+        self.digests.insert((from, beat.configuration));
+        for claim in beat.claims.iter().filter(|claim| claim.state.runs()) {
+            let held = self.held.entry((from, claim.group)).or_insert_with(|| claim.clone());
+            if claim.epoch > held.epoch {
+                held.clone_from(claim);
+            }
+        }
+    }
+
+    /// Forgets the claims of a peer that the node need not trust.
+    pub(super) fn doubt(&mut self, from: usize) {
+        self.heard.retain(|(who, _), _| *who != from);
+    }
+
+    /// Records a replayed message. If the node has not seen it before, it replaces the current claims with outdated
+    /// ones.
+    pub(super) fn note_replayed(&mut self, from: usize, number: (Generation, Sequence)) {
+        if self.numbers.get(&from) < Some(&number) {
+            self.doubt(from);
+        }
+    }
+
+    /// Returns the node's own last claim.
+    pub(super) fn own_claim(&self, group: GroupId) -> Option<&Claim> {
+        self.said.get(&group)
+    }
+
+    /// Returns the last claim received from a peer.
+    pub(super) fn peer_claim(&self, from: usize, group: GroupId) -> Option<&Claim> {
+        self.heard.get(&(from, group))
+    }
+
+    /// Returns the groups that a peer last claimed to hold.
+    fn held_by(&self, from: usize) -> Vec<GroupId> {
+        let held = self.heard.iter().filter(|((who, _), claim)| *who == from && claim.state.is_held());
+        held.map(|((_, group), _)| *group).collect()
+    }
+
+    /// Returns the node's running time at the end of its last long stall.
+    pub(super) fn woke(&self) -> Option<u64> {
+        self.woke_own
+    }
+
+    pub(super) fn is_leaving(&self, node: usize) -> bool {
+        self.leaving.contains(&node)
+    }
+
+    /// Records a fresh heartbeat. Only a newer heartbeat supersedes it, not a request that has overtaken it.
+    pub(super) fn heard(&mut self, from: usize, number: (Generation, Sequence), beat: &Beat) {
+        if self.numbers.get(&from) >= Some(&number) {
+            return;
+        }
+        self.numbers.insert(from, number);
+        if beat.leaving {
+            self.leaving.insert(from);
+        } else {
+            self.leaving.remove(&from);
+        }
+        for claim in &beat.claims {
+            self.heard.insert((from, claim.group), claim.clone());
+        }
+    }
+}
+
+impl SimWorld {
+    /// Checks the claims of a heartbeat that a node sends.
+    pub(crate) fn check_claims(&mut self, index: usize, message: &Message) {
+        self.check_beat(index, message);
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
+        if self.nodes[index].legacy {
+            return;
+        }
+        let core = self.nodes[index].core.as_ref();
+        if message.sequence.is_none() || core.is_none_or(|core| core.newest_beat() != message.sequence) {
+            return;
+        }
+        for claim in &beat.claims {
+            let Some(group) = self.plan.groups().iter().position(|g| g.id == claim.group) else { continue };
+            let before = self.oracle.words[index].said.insert(claim.group, claim.clone());
+            if before.as_ref().map(|b| b.state) != Some(claim.state) {
+                self.check_change(index, group, before.as_ref(), claim);
+            }
+            self.check_work(index, group, claim);
+        }
+    }
+
+    /// Is the node completing a group that its previous incarnation left running? Such a start keeps the old epoch.
+    fn completes(&self, index: usize, before: Option<&Claim>) -> bool {
+        let leftovers = &self.oracle.watches[index].leftovers;
+        before.is_some_and(|before| before.state == ClaimState::Stopping && leftovers.contains_key(&before.group))
+    }
+
+    fn check_change(&mut self, index: usize, group: usize, before: Option<&Claim>, claim: &Claim) {
+        let resource = &self.nodes[index].resources[group];
+        let (name, key) = (&self.nodes[index].name, claim.group);
+        let heard = self.oracle.words[index].heard.iter().filter(|((_, id), _)| *id == key);
+        let highest = heard.map(|(_, c)| c.epoch).chain(before.map(|b| b.epoch)).max().unwrap_or(0);
+        let broken = match claim.state {
+            ClaimState::Idle | ClaimState::Want if resource.holds => {
+                Some((Invariant::S7, format!("{name} claims not to hold {key}, but does")))
+            }
+            // The node must believe an agent that reports a false success, and detects a dead service only later (L11).
+            ClaimState::Running
+                if resource.found != GroupCondition::Running
+                    && !resource.lied
+                    && resource.down.is_none()
+                    && !self.is_in_maintenance(index) =>
+            {
+                Some((Invariant::L2, format!("{name} claims that {key} runs, but it does not")))
+            }
+            ClaimState::Starting
+                if !before.is_some_and(|b| b.state.runs())
+                    && claim.epoch <= highest
+                    && !self.completes(index, before) =>
+            {
+                let what = format!("{name} starts {key} with epoch {}, and knows epoch {highest}", claim.epoch);
+                Some((Invariant::S3, what))
+            }
+            _ => None,
+        };
+        if let Some((rule, what)) = broken {
+            self.oracle.violate(rule, self.now, what);
+        }
+    }
+
+    /// Checks that a job exists for a group that is claimed as starting or stopping.
+    fn check_work(&mut self, index: usize, group: usize, claim: &Claim) {
+        let node = &self.nodes[index];
+        let under_way = matches!(claim.state, ClaimState::Starting | ClaimState::Stopping);
+        // A group left by the previous daemon waits for the peers' responses until its addresses expire.
+        let asks = claim.state == ClaimState::Stopping && {
+            let until = self.oracle.watches[index].leftovers.get(&claim.group);
+            until.is_some_and(|until| node.clock.shows(self.now).0 < *until)
+        };
+        let excused = asks || self.is_in_maintenance(index);
+        let words = &mut self.oracle.words[index];
+        if !under_way || excused || !node.hands_up || node.resources[group].job.is_some() {
+            words.workless.remove(&claim.group);
+            return;
+        }
+        let since = *words.workless.entry(claim.group).or_insert(self.now);
+        if self.now - since > WORKLESS_NS {
+            let ms = (self.now - since) / MS;
+            let what = format!("{} is {:?} {} for {ms} ms, and no job does it", node.name, claim.state, claim.group);
+            self.oracle.violate(Invariant::L2, self.now, what);
+        }
+    }
+
+    /// Checks an event that a node reports.
+    pub(crate) fn check_event(&mut self, index: usize, event: &Event) {
+        self.note_takeover(index, event);
+        if let Event::Group { group, change: GroupChange::Acquiring, .. } = event {
+            self.check_host_probe(index, *group);
+        }
+        self.note_handover(event);
+        self.note_cut_off(event);
+        match event {
+            // The invariants do not apply to a legacy peer.
+            _ if self.nodes[index].legacy => {}
+            Event::Stalled { .. } => {
+                let own = self.nodes[index].own_time(self.now);
+                self.oracle.words[index].woke_own = Some(own);
+            }
+            Event::PeerDead { node, .. } => self.check_death(index, node),
+            Event::PeerRestarted { node, .. } => self.note_incarnation(node, index),
+            Event::LinkDead { node, link } => self.check_link(index, node, link),
+            Event::Group { group, change: GroupChange::Retried, .. } => self.check_retry(index, *group),
+            event => self.check_release(index, event),
+        }
+    }
+
+    /// Checks S5: a peer is declared dead only after deadtime, or the shorter time of early.rs. That time is the node's
+    /// own running time since the last message and since the last long stall.
+    fn check_death(&mut self, index: usize, peer: &NodeName) {
+        let Some(other) = self.nodes.iter().position(|n| n.name == *peer) else { return };
+        self.note_death(other, index);
+        let held = self.oracle.words[index].held_by(other);
+        self.oracle.watches[index].had.extend(held.into_iter().map(|group| (group, self.now)));
+        let node = &self.nodes[index];
+        let own = node.own_time(self.now);
+        // If a peer's numbers have gone backwards, the oracle ignores its messages, and so cannot measure its silence.
+        let unheard = self.oracle.is_forgetful(other) && self.oracle.last_heard(index, other).is_none();
+        if unheard || self.oracle.is_cloned(other, self.now) {
+            return;
+        }
+        let needed = self.least_silence(index, other) / 100 * 99;
+        let heard = self.oracle.last_heard_own(index, other);
+        let since = heard.into_iter().chain(self.oracle.words[index].woke_own).max();
+        if let Some(since) = since.filter(|since| own.saturating_sub(*since) < needed) {
+            let ms = own.saturating_sub(since) / MS;
+            let least = needed / MS;
+            let what = format!(
+                "{} declares {peer} dead after {ms} ms of its own running time, but {least} ms are required",
+                node.name
+            );
+            self.oracle.violate(Invariant::S5, self.now, what);
+        }
+        if let Some(since) = since {
+            self.check_early(index, other, own.saturating_sub(since));
+        }
+    }
+
+    /// Checks the cause for which a node stops a group.
+    fn check_release(&mut self, index: usize, event: &Event) {
+        let Event::Group { group, change, cause, .. } = event else { return };
+        let releasing = &mut self.oracle.watches[index].releasing;
+        if *change != GroupChange::Releasing {
+            if !matches!(change, GroupChange::LeftFailed | GroupChange::Refused | GroupChange::Unfit) {
+                releasing.remove(group);
+            }
+            return;
+        }
+        // A stop that resumes after a restart of the hands process is not a new decision.
+        let again = !releasing.insert(*group);
+        if again || self.oracle.words[index].own_claim(*group).is_some_and(|claim| claim.state == ClaimState::Stopping)
+        {
+            return;
+        }
+        let Some(GroupCause::Stop { cause, to }) = cause else { return };
+        let to = self.nodes.iter().position(|node| Some(&node.name) == to.as_ref());
+        match (cause, to) {
+            (StopCause::Failback, _) => {
+                self.failbacks += 1;
+                return self.check_failback(index, *group);
+            }
+            (StopCause::SplitBrain, _) => return self.check_conflict(index, *group),
+            (StopCause::NoQuorum, _) => self.check_lease(index),
+            (StopCause::FewerPings, Some(other)) => self.check_reach(index, *group, other),
+            (StopCause::NotLeader, _) => self.check_led_release(index, *group, to),
+            _ => {}
+        }
+        self.check_cut_off(index, *group, *cause, to);
+        self.check_handover(index, *group, *cause, to);
+    }
+
+    /// Checks S10: a group fails back only if that is configured, and only to a home node that has been up for
+    /// deadtime.
+    fn check_failback(&mut self, index: usize, id: GroupId) {
+        let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else { return };
+        let Some(home) = self.plan.groups()[group].home().cloned() else { return };
+        let Some(home) = self.nodes.iter().position(|n| n.name == home) else { return };
+        let settings = &self.nodes[index].settings;
+        // A node that was stalled during the peer's absence cannot know of it, if the peer reuses its generation.
+        let asleep = |cut: u64| self.nodes[index].away_at.is_some_and(|at| at >= cut);
+        if self.answers[home].lost_at.is_some_and(asleep) {
+            return;
+        }
+        let there = self.now - self.nodes[home].booted_at;
+        // Both clocks may be wrong by a percent.
+        let needed = crate::run::nanos(settings.timing.deadtime()) / 100 * 97;
+        let why = if settings.failback == Failback::Off {
+            "although auto_failback is off".to_owned()
+        } else if self.is_placed_by_hand(index, group, home) {
+            "although an operator has sent it there".to_owned()
+        } else if there < needed && !self.nodes[home].legacy {
+            format!("{} ms after it was booted", there / MS)
+        } else {
+            return;
+        };
+        let what = format!("{} fails {id} back to {} {why}", self.nodes[index].name, self.nodes[home].name);
+        self.oracle.violate(Invariant::S10, self.now, what);
+    }
+
+    /// Checks S3: the winner of a split brain has the higher epoch, or the same epoch and the better rank.
+    fn check_conflict(&mut self, index: usize, id: GroupId) {
+        let words = &self.oracle.words[index];
+        let Some(ours) = words.said.get(&id).map(|claim| claim.epoch) else { return };
+        let files = &self.nodes[index].settings;
+        let settings = files.groups.iter().find(|g| g.id == id);
+        // Nodes with different configurations share no order of preference, so their digests decide.
+        let rank = |name: &NodeName| settings.and_then(|g| g.rank(name)).unwrap_or(usize::MAX);
+        // A changed configuration takes effect at the next start.
+        let digest = self.oracle.watches[index].beat.as_ref().map_or(files.digest, |beat| beat.configuration);
+        let me = (digest, rank(&self.nodes[index].name));
+        // Consider the peer's current digest and those in replayed heartbeats.
+        let digests =
+            |node: usize| words.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
+        let first = |node: usize| {
+            let (now, rank) = (self.nodes[node].settings.digest, rank(&self.nodes[node].name));
+            digests(node).chain([now]).any(|digest| (digest, rank) < me)
+        };
+        let better = |other: usize| {
+            // Consider received claims, replayed ones, and the peer's current one, which a late frame may have
+            // delivered.
+            let of = (other, id);
+            let claims = [words.heard.get(&of), words.held.get(&of), self.oracle.words[other].said.get(&id)];
+            let mut claims = claims.into_iter().flatten().filter(|claim| claim.state.runs());
+            claims.any(|c| c.epoch > ours || c.epoch == ours && first(other))
+        };
+        if !(0..self.nodes.len()).any(|other| other != index && better(other)) {
+            let what = format!("{} gives {id} up although no other holder has precedence", self.nodes[index].name);
+            self.oracle.violate(Invariant::S3, self.now, what);
+        }
+    }
+}

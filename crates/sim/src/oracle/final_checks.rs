@@ -1,0 +1,161 @@
+//! The final checks on a repaired cluster: it hands over at a shutdown (L7), lets the node rejoin (L4), fails back
+//! (S10), and survives the permanent loss of nodes (L1, L3), even if their frames are replayed (S12).
+
+use super::Invariant;
+use crate::clock::{MS, SECOND};
+use crate::network::SimLinkKind;
+use crate::node::leaders::PERIOD;
+use crate::oracle::InvariantViolation;
+use crate::run::{check_served, nanos};
+use crate::script::LastingFault;
+use crate::world::SimWorld;
+use systole_core::{ClusterRequest, Failback, GroupSettings};
+
+/// The longest duration of a healthy agent.
+const AGENT_NS: u64 = 400 * MS;
+const SLACK_NS: u64 = 100 * MS;
+/// The longest round of ARP probes.
+const ROUND_NS: u64 = 600 * MS;
+/// The longest initial inspection by a new hands process.
+const LOOK_NS: u64 = 300 * MS;
+
+/// Returns the longest transit time of a frame, including queueing on a serial link.
+fn transit(world: &SimWorld) -> u64 {
+    let lan = world.links.iter().any(|(_, medium)| *medium == SimLinkKind::Lan);
+    if lan { 10 * MS } else { SECOND }
+}
+
+/// The longest time from a power cut to service on another node.
+pub(super) fn failover_time(world: &SimWorld) -> u64 {
+    nanos(world.plan.timing().deadtime()) / 50 * 51 + AGENT_NS + SLACK_NS + transit(world)
+}
+
+/// Shuts a random node down cleanly, and checks the handover and its return.
+pub(crate) fn hand_over(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    let node = world.random.index(world.nodes.len());
+    leave(world, node)
+}
+
+/// Shuts this node down cleanly, and checks the handover and its return.
+pub(super) fn leave(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
+    step_down(world, node)?;
+    let life = world.nodes[node].incarnation;
+    world.ask(node, ClusterRequest::Shutdown);
+    world.run(2 * AGENT_NS + SLACK_NS + 2 * transit(world))?;
+    check_served(world, Invariant::L7)?;
+    if world.nodes[node].incarnation == life && world.nodes[node].resources.iter().any(|r| r.holds) {
+        world.oracle.violate(
+            Invariant::L7,
+            world.now,
+            format!("{} is shutting down and still holds a group", world.nodes[node].name),
+        );
+    }
+    for _ in 0..400 {
+        // The counter rises once for the shutdown and once for the boot.
+        if world.nodes[node].incarnation > life + 1 {
+            return come_back(world, node);
+        }
+        world.run(100 * MS)?;
+    }
+    let what = format!("{} has not finished its shutdown", world.nodes[node].name);
+    world.oracle.violate(Invariant::L7, world.now, what);
+    world.check_invariants()
+}
+
+/// Moves the applications' leaders off the node, because a group that follows one could not run elsewhere.
+fn step_down(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
+    let led: Vec<usize> = world.following().into_iter().filter(|group| world.leads(node, *group)).collect();
+    for group in &led {
+        world.switch_over(*group, (node + 1) % world.nodes.len());
+    }
+    if led.is_empty() { Ok(()) } else { world.run(2 * PERIOD + 2 * AGENT_NS + SECOND) }
+}
+
+/// Checks the rejoin and failback of a node that has just booted while all its peers stayed up.
+fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation> {
+    let before = (world.starts, world.stops);
+    let keepalive = nanos(world.plan.timing().keepalive());
+    world.run(3 * keepalive + 200 * MS + LOOK_NS + transit(world))?;
+    world.demand_one_view(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::L4);
+    world.check_invariants()?;
+    let dead = nanos(world.plan.timing().deadtime());
+    world.run(dead / 50 * 51 + 3 * keepalive + 2 * AGENT_NS + SECOND)?;
+    let settings = &world.nodes[node].settings;
+    let alike = world.nodes.iter().all(|n| n.settings.digest == settings.digest);
+    // After a move because of connectivity, failback has a growing delay, which the core's tests measure.
+    if !alike || world.ping_moves + world.cut_off > 0 {
+        return world.check_invariants();
+    }
+    let on = settings.failback != Failback::Off;
+    // A group does not fail back if it follows a leader, or if its warm service needs the address to start.
+    let ready = |group: &GroupSettings| !(group.follows || world.plan.bound && group.warm);
+    let home = |group: &usize| settings.groups[*group].home() == Some(&settings.me) && ready(&settings.groups[*group]);
+    let owed: Vec<usize> = (0..world.plan.groups().len()).filter(|group| on && home(group)).collect();
+    let holds = |group: &usize| world.nodes[node].resources[*group].holds;
+    let back = owed.iter().filter(|group| holds(group)).count();
+    let moved = (world.starts - before.0, world.stops - before.1);
+    // Each group that is due fails back exactly once, and no other group moves.
+    let all = owed.len() as u64;
+    if back != owed.len() || moved != (all, all) {
+        let what = format!(
+            "{} returned: {back} of {all} groups failed back, with {} starts and {} stops",
+            world.nodes[node].name, moved.0, moved.1
+        );
+        world.oracle.violate(Invariant::S10, world.now, what);
+    }
+    check_served(world, Invariant::S10)
+}
+
+/// Checks L1: one of two or three nodes loses power for good, and the rest run all groups in time, even if its frames
+/// are replayed.
+pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    let (node, keepalive) = (world.random.index(world.nodes.len()), nanos(world.plan.timing().keepalive()));
+    let attacked = world.random.chance(500);
+    world.recorded.clear();
+    world.run(4 * keepalive)?;
+    world.power_cut(node, None);
+    let end = world.now + failover_time(world);
+    // Two survivors with different configurations both send ARP probes until one of them yields.
+    let contested =
+        world.nodes.len() > 2 && world.nodes.iter().any(|n| n.settings.digest != world.nodes[0].settings.digest);
+    let end = end + world.election_delay() + if contested { 3 * ROUND_NS } else { 0 };
+    while attacked && world.now + keepalive < end {
+        world.run(keepalive)?;
+        for recorded in world.recorded.clone().into_iter().filter(|r| r.from == node) {
+            if world.links[recorded.link].1 == SimLinkKind::Lan {
+                world.arrive(node, (node + 1) % world.nodes.len(), recorded.link, recorded.parcel);
+            }
+        }
+    }
+    world.run(end.saturating_sub(world.now))?;
+    check_served(world, if attacked { Invariant::S12 } else { Invariant::L1 })
+}
+
+/// Checks L3: some of more than three nodes are lost for good. There is no automatic failover at this size, so the rest
+/// must agree on the membership and keep exactly the groups that they have.
+pub(crate) fn lose_some(world: &mut SimWorld) -> Result<(), InvariantViolation> {
+    let count = world.nodes.len();
+    let lost: Vec<usize> = (1..count).filter(|_| world.random.chance(400)).collect();
+    for node in &lost {
+        match world.random.below(3) {
+            0 => world.power_cut(*node, None),
+            1 => world.stall(*node, 100_000 * SECOND),
+            _ => (0..count).filter(|o| o != node).for_each(|from| {
+                world.set_fault(LastingFault::OneWay { from, to: *node }, true);
+            }),
+        }
+    }
+    let rest: Vec<usize> = (0..count).filter(|node| !lost.contains(node)).collect();
+    let held = |world: &SimWorld| -> Vec<Vec<bool>> {
+        rest.iter().map(|node| world.nodes[*node].resources.iter().map(|r| r.holds).collect()).collect()
+    };
+    let (before, home) = (held(world), world.failbacks);
+    world.run(2 * nanos(world.plan.timing().deadtime()) + 5 * SECOND)?;
+    world.demand_one_view(&rest, Invariant::L3);
+    // A group that moved because of ping nodes may fail back at any moment.
+    if held(world) != before && world.failbacks == home {
+        let what = format!("{before:?} became {:?} when nodes {lost:?} were lost", held(world));
+        world.oracle.violate(Invariant::L3, world.now, what);
+    }
+    world.check_invariants()
+}

@@ -1,0 +1,160 @@
+//! The oracle's record of each node since its boot: heartbeats, jobs, links and operators' commands.
+
+use super::numbers::SequenceMap;
+use super::placement::announcements::SilentHolder;
+use super::placement::unserved::ObservedFailedStops;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use systole_core::{Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence};
+
+/// The oracle's observations of one incarnation of a node. Keys are indexes of groups, peers and links.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct NodeObservations {
+    /// The newest number delivered from each peer, in any message. Older messages do not prove that the peer is alive.
+    pub(super) newest: BTreeMap<usize, (Generation, Sequence)>,
+    /// The newest shutdown message of each peer from whose incarnation nothing else has arrived.
+    goodbyes: BTreeMap<usize, (Generation, Sequence)>,
+    /// The node's running time at its newest heartbeat.
+    pub(super) beat_own: Option<u64>,
+    /// The node's newest heartbeat.
+    pub(crate) beat: Option<Arc<Beat>>,
+    /// The groups whose address expired during a stall.
+    pub(super) lapsed: BTreeSet<usize>,
+    /// When each group failed to start. It is not retried for a while, unless an operator asks or no peer can run it.
+    pub(super) failed: BTreeMap<usize, u64>,
+    /// When each peer last reported that it cannot run a group.
+    pub(super) barred: BTreeMap<(usize, GroupId), u64>,
+    /// When any part of each group last failed.
+    pub(super) failures: BTreeMap<usize, u64>,
+    /// When a peer last claimed each group, or was declared dead while holding it.
+    pub(super) had: BTreeMap<GroupId, u64>,
+    /// For groups claimed as healthy whose service is dead: since when, and the time of the last status request.
+    pub(super) dead: BTreeMap<usize, (u64, u64)>,
+    /// Since when the node could have started each group that is down.
+    pub(super) idle: BTreeMap<usize, u64>,
+    /// The failed stops of each peer.
+    pub(super) unstopped: BTreeMap<usize, ObservedFailedStops>,
+    /// When each peer was last declared dead.
+    pub(super) deaths: BTreeMap<usize, u64>,
+    /// The groups that the node has reported as stopping.
+    pub(super) releasing: BTreeSet<GroupId>,
+    /// Groups that could not be stopped, and since when.
+    pub(super) stuck: BTreeMap<usize, u64>,
+    /// The jobs that affect only warm services. If such a stop fails, it goes into `warm_stuck` and blocks no peer.
+    pub(super) warm_jobs: BTreeSet<JobId>,
+    pub(super) warm_stuck: BTreeSet<usize>,
+    /// Jobs under way.
+    pub(super) jobs: BTreeMap<JobId, usize>,
+    /// The newest number from each peer on each link, and the node's running time at its arrival.
+    pub(super) links: BTreeMap<(usize, usize), ((Generation, Sequence), u64)>,
+    /// The groups that were taken over from a silent peer.
+    pub(super) sleepers: BTreeMap<usize, SilentHolder>,
+    /// Since when a group is served without carrier, although another node could take it.
+    pub(super) no_carrier_since: BTreeMap<usize, u64>,
+    /// The groups that each pending command requests on this node.
+    pub(super) asked: BTreeMap<u64, BTreeSet<usize>>,
+    /// The groups that each pending command is meant to move.
+    pub(super) moves: BTreeMap<u64, BTreeSet<usize>>,
+    /// The groups whose move to this node was refused, and has not been requested again.
+    pub(super) refused: BTreeSet<usize>,
+    /// The groups that the previous daemon left running, with the expiry of their addresses on the node's clock.
+    pub(crate) leftovers: BTreeMap<GroupId, u64>,
+    /// The node's running time when each link last delivered anything in a peer's name.
+    pub(super) brought: BTreeMap<(usize, usize), u64>,
+    /// The longest heartbeat gap of the past week that the core knows of.
+    pub(super) known_gap_ms: Option<u64>,
+    /// The longest gap in the host probe that the core has persisted.
+    pub(crate) probe_gap_ms: u64,
+    /// The groups whose last ARP probe got no reply.
+    pub(crate) unanswered_arp: BTreeSet<usize>,
+    /// The node's running time when each peer's host last rejected its heartbeats.
+    pub(crate) unreachable: BTreeMap<usize, u64>,
+    /// When a frame in each peer's name was last rejected. Its sender is alive, and may still hold groups.
+    pub(crate) unread: BTreeMap<usize, u64>,
+    /// The results of probing each peer's host since its last message or reply, with the node's running time.
+    host_probes: BTreeMap<usize, Vec<(u64, HostCheckResult)>>,
+    /// Since when each group has been unreachable here while the peer is reachable.
+    pub(super) unreached: BTreeMap<usize, u64>,
+    /// The groups that an operator moved here although clients do not reach the node.
+    pub(super) sent: BTreeSet<usize>,
+    /// The last leader check of each group. `unled` records since when a group has stayed although a peer leads.
+    pub(super) led: BTreeMap<GroupId, LeaderState>,
+    pub(super) unled: BTreeMap<usize, u64>,
+    /// The node's running time at the last reply from each ping node.
+    pub(super) pinged: BTreeMap<usize, u64>,
+    /// The number of each peer that the node's heartbeats last acknowledged.
+    pub(crate) named: BTreeMap<usize, (Generation, Sequence)>,
+    /// Since when the node has been shutting down with no job left.
+    pub(super) leaves_since: Option<u64>,
+    /// The numbers received from each peer.
+    pub(crate) numbers: BTreeMap<usize, SequenceMap<()>>,
+}
+
+impl NodeObservations {
+    pub(crate) fn note_host_probe(&mut self, other: usize, pulse: HostCheckResult, own: u64, heard_own: Option<u64>) {
+        let pulses = self.host_probes.entry(other).or_default();
+        // A reply cancels all earlier failed probes.
+        pulses.retain(|(at, _)| pulse != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
+        pulses.push((own, pulse));
+    }
+
+    /// Returns the results of probing a peer's host since its last message.
+    pub(crate) fn host_probes_since(
+        &self,
+        other: usize,
+        heard_own: Option<u64>,
+    ) -> impl Iterator<Item = HostCheckResult> + '_ {
+        let since = self.host_probes.get(&other).into_iter().flatten();
+        since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, pulse)| *pulse)
+    }
+
+    /// Records a number, and returns whether it is the peer's newest. A shutdown message that arrives `alone`, before
+    /// anything else of its incarnation, takes effect only once that incarnation is established.
+    pub(super) fn accept_if_newest(&mut self, from: usize, number: (Generation, Sequence), alone: bool) -> bool {
+        if self.newest.get(&from) >= Some(&number) {
+            return false;
+        }
+        if alone {
+            let goodbye = self.goodbyes.entry(from).or_default();
+            *goodbye = number.max(*goodbye);
+            return false;
+        }
+        self.apply_deferred_shutdown(from, number.0);
+        let newest = self.newest.entry(from).or_default();
+        *newest = number.max(*newest);
+        true
+    }
+
+    /// Establishes an incarnation if the message is a heartbeat, of any age.
+    pub(super) fn opens(&mut self, from: usize, message: &Message) {
+        if let (MessageBody::Status { .. }, Some(life)) = (&message.body, message.generation) {
+            self.apply_deferred_shutdown(from, life);
+        }
+    }
+
+    /// Applies a deferred shutdown message of this incarnation.
+    fn apply_deferred_shutdown(&mut self, from: usize, life: Generation) {
+        if let Some(goodbye) = self.goodbyes.get(&from).copied().filter(|goodbye| goodbye.0 == life) {
+            self.goodbyes.remove(&from);
+            let newest = self.newest.entry(from).or_default();
+            *newest = goodbye.max(*newest);
+        }
+    }
+
+    /// Records the groups that this heartbeat claims to hold.
+    pub(super) fn note_held_groups(&mut self, beat: &Beat, now: u64) {
+        let held = beat.claims.iter().filter(|claim| claim.state.is_held());
+        self.had.extend(held.map(|claim| (claim.group, now)));
+    }
+
+    pub(super) fn number(&mut self, from: usize, number: (Generation, Sequence)) {
+        self.numbers.entry(from).or_default().note(number, ());
+    }
+
+    /// Has an earlier message of this incarnation arrived, at most `far` numbers before this one?
+    pub(super) fn heard_before(&self, from: usize, number: (Generation, Sequence), far: u64) -> bool {
+        self.numbers
+            .get(&from)
+            .is_some_and(|numbers| numbers.before(number).is_some_and(|before| number.1.0 - before.1.0 <= far))
+    }
+}

@@ -1,0 +1,127 @@
+//! Checks W3: no group leaves a node that clients reach because of the neighbour probes, and none stays on an
+//! unreachable node while its peer is reachable.
+
+use crate::clock::{MS, SECOND};
+use crate::network::NetworkConditions;
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::{Event, Fitness, GroupCause, GroupId, StartCause, StopCause};
+
+impl SimWorld {
+    /// Returns the link that carries a group's address.
+    fn link_of(&self, group: usize) -> Option<usize> {
+        let interface = self.plan.groups().get(group)?.interfaces.first()?;
+        self.links.iter().position(|(name, _)| *name.0 == **interface)
+    }
+
+    /// Counts a move away from a node that was cut off. Such a move delays later ones.
+    pub(crate) fn note_cut_off(&mut self, event: &Event) {
+        let Event::Group { cause: Some(cause), .. } = event else { return };
+        if matches!(
+            cause,
+            GroupCause::Start(StartCause::PeerCutOff) | GroupCause::Stop { cause: StopCause::CutOff, .. }
+        ) {
+            self.cut_off += 1;
+        }
+    }
+
+    /// Checks that a node which stops a group because it is cut off really is cut off. Also records an operator's move
+    /// to an unreachable node.
+    pub(crate) fn check_cut_off(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
+        let Some(place) = self.plan.groups().iter().position(|g| g.id == group) else { return };
+        let Some(link) = self.link_of(place) else { return };
+        if cause == StopCause::Operator
+            && let Some(to) = to
+            && !self.is_reached(to, link)
+        {
+            self.oracle.watches[to].sent.insert(place);
+        }
+        if cause != StopCause::CutOff {
+            return;
+        }
+        // The node cannot know about a very recent change, and has had no time to repeat lost probes.
+        let changed = self.oracle.ports_at.max(Some(self.conditions_changed_at).filter(|at| *at > 0));
+        let lately = changed.is_some_and(|at| self.now - at < 2 * SECOND);
+        if self.is_reached(index, link) && !lately && self.conditions == NetworkConditions::default() {
+            let what = format!("{} stops {group} as cut off, but clients reach it", self.nodes[index].name);
+            self.oracle.violate(Invariant::W3, self.now, what);
+        }
+    }
+
+    /// Checks that no group stays on an unreachable node while a reachable node could run it.
+    pub(crate) fn check_clients(&mut self) {
+        if self.nodes.len() != 2 || self.nodes.iter().all(|node| node.view.shut.iter().all(|causes| *causes == 0)) {
+            return self.oracle.watches.iter_mut().for_each(|watch| watch.unreached.clear());
+        }
+        for group in 0..self.plan.groups().len() {
+            let Some(link) = self.link_of(group) else { continue };
+            for index in 0..self.nodes.len() {
+                let other = 1 - index;
+                let holds = self.nodes[index].resources[group].holds;
+                if self.is_reached(index, link) {
+                    self.oracle.watches[index].sent.remove(&group);
+                }
+                // A group may stay on an unreachable node if an operator moved it there.
+                let dark = holds
+                    && !self.is_in_maintenance(index)
+                    && !self.oracle.watches[index].sent.contains(&group)
+                    && !self.is_reached(index, link)
+                    && self.is_reached(other, link)
+                    && self.can_compare_connectivity(index, other, group);
+                if !dark {
+                    self.oracle.watches[index].unreached.remove(&group);
+                    continue;
+                }
+                self.quiet = false;
+                let since = *self.oracle.watches[index].unreached.entry(group).or_insert(self.now);
+                // Allow for a missed heartbeat, five rounds of probes, and a round trip to the peer.
+                let timing = self.plan.timing();
+                let allowed = nanos(timing.deadtime()).max(3 * nanos(timing.keepalive()) + 6 * SECOND) + 2 * SECOND;
+                if self.now - since > allowed {
+                    let ms = (self.now - since) / MS;
+                    let name = &self.nodes[index].name;
+                    let what = format!("{name} keeps group {group} for {ms} ms although no client reaches it");
+                    self.oracle.violate(Invariant::W3, self.now, what);
+                }
+            }
+        }
+    }
+
+    /// Can the two nodes compare their connectivity undisturbed over another link, and could `other` run the group?
+    fn can_compare_connectivity(&self, index: usize, other: usize, group: usize) -> bool {
+        let (holder, taker) = (&self.nodes[index], &self.nodes[other]);
+        let settings = &taker.settings.groups[group];
+        let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
+        let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|at| self.now - at < timeout);
+        let claim = |beat: &std::sync::Arc<systole_core::Beat>| {
+            let claim = beat.claims.iter().find(|claim| claim.group == settings.id);
+            !beat.leaving && claim.is_some_and(|claim| claim.fitness == Fitness::Fit && !claim.state.is_held())
+        };
+        let whole = |node: &crate::node::SimNode| {
+            node.runs()
+                && node.hands_up
+                && !node.legacy
+                && node.pulled.iter().all(|causes| *causes == 0)
+                && node.files.is_none()
+        };
+        // After an earlier move for connectivity, the core delays the next one.
+        let first = self.cut_off == 0 && self.ping_moves == 0;
+        first
+            && self.router_down == 0
+            && self.plan.hosts().is_empty()
+            && self.conditions == NetworkConditions::default()
+            && self.lossy_at.is_none_or(|at| at < self.now)
+            && whole(holder)
+            && whole(taker)
+            && holder.settings.digest == taker.settings.digest
+            && !self.oracle.is_cloned(index, self.now)
+            && !self.oracle.is_cloned(other, self.now)
+            && hears(index, other)
+            && hears(other, index)
+            && !self.is_stuck(index, group)
+            // A stop takes as long as its agent.
+            && holder.resources[group].job.is_none()
+            && self.oracle.watches[other].beat.as_ref().is_some_and(claim)
+    }
+}

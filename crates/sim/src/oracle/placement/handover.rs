@@ -1,0 +1,46 @@
+//! Checks L12: a node hands a group over only to a peer that last reported that it can run it. A node without carrier
+//! keeps a group that no other node can run.
+
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::{ClaimState, Fitness, GroupId, StopCause};
+
+impl SimWorld {
+    /// Checks the target of a handover. Not called after a split brain, whose loser must stop in any case.
+    pub(crate) fn check_handover(&mut self, index: usize, group: GroupId, cause: StopCause, to: Option<usize>) {
+        // The node has lost its right to the group, and must stop whatever its peer can do.
+        if matches!(
+            cause,
+            StopCause::NoQuorum | StopCause::StaleReplica | StopCause::FailoverCancelled | StopCause::Interrupted
+        ) {
+            return;
+        }
+        let others: Vec<usize> = match to {
+            Some(other) => vec![other],
+            None if cause == StopCause::NoCarrier => (0..self.nodes.len()).filter(|other| *other != index).collect(),
+            None => return,
+        };
+        // A peer without a trusted heartbeat gets the benefit of the doubt.
+        if others.iter().all(|other| self.could_take(index, *other, group) == Some(false)) {
+            let name = &self.nodes[index].name;
+            let what =
+                format!("{name} hands {group} over ({cause:?}) to a peer that last reported that it cannot run it");
+            self.oracle.violate(Invariant::L12, self.now, what);
+        }
+    }
+
+    /// Can `other` run the group, according to its last heartbeat? `None` if the node need not trust that heartbeat.
+    pub(crate) fn could_take(&self, index: usize, other: usize, group: GroupId) -> Option<bool> {
+        // A new incarnation is not trusted at once.
+        let doubt = 2 * nanos(self.plan.timing().keepalive());
+        let known = self.oracle.life_heard_for(index, other).is_some_and(|span| span > doubt);
+        if self.nodes[other].legacy || self.oracle.doubtful(other) || !known {
+            return None;
+        }
+        let words = &self.oracle.words[index];
+        let said = words.peer_claim(other, group)?;
+        let able = said.fitness == Fitness::Fit && said.state != ClaimState::Blocked && !words.is_leaving(other);
+        Some(able)
+    }
+}

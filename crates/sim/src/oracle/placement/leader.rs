@@ -1,0 +1,88 @@
+//! Checks W4: a group that follows a leader starts only on a node that was reported as the leader, and leaves when
+//! another node leads. An unclear leader check moves nothing.
+
+use crate::clock::{MS, SECOND};
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::{GroupId, Input, LeaderState};
+
+impl SimWorld {
+    /// Records the leader checks among a core's inputs.
+    pub(crate) fn note_lead(&mut self, index: usize, input: &Input) {
+        let led = &mut self.oracle.watches[index].led;
+        match input {
+            Input::LeaderChecked { group, lead, .. } => drop(led.insert(*group, *lead)),
+            Input::HandsDown => led.clear(),
+            _ => {}
+        }
+    }
+
+    /// Returns the last result of the leader check that the node's core received.
+    pub(crate) fn reported_lead(&self, index: usize, group: usize) -> LeaderState {
+        let id = self.plan.groups()[group].id;
+        self.oracle.watches[index].led.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Does the group follow no leader, or is this node the leader as far as it knows?
+    pub(crate) fn may_run_led(&self, index: usize, group: usize) -> bool {
+        !self.plan.groups()[group].follows || self.reported_lead(index, group) == LeaderState::Here
+    }
+
+    /// Checks the start of a group that the node does not hold yet.
+    pub(crate) fn check_led_start(&mut self, index: usize, group: usize) {
+        if !self.may_run_led(index, group) {
+            let lead = self.reported_lead(index, group);
+            let what = format!("{} starts group {group} although its leader check is {lead:?}", self.nodes[index].name);
+            self.oracle.violate(Invariant::W4, self.now, what);
+        }
+    }
+
+    /// Checks that a stop for a leader change agrees with the leader check.
+    pub(crate) fn check_led_release(&mut self, index: usize, id: GroupId, to: Option<usize>) {
+        let Some(group) = self.plan.groups().iter().position(|g| g.id == id) else {
+            return;
+        };
+        let lead = self.reported_lead(index, group);
+        if lead == LeaderState::Here || lead == LeaderState::Unclear && to.is_none() {
+            let what = format!("{} stops {id} although its leader check is {lead:?}", self.nodes[index].name);
+            self.oracle.violate(Invariant::W4, self.now, what);
+        }
+    }
+
+    /// Checks that no group stays on a follower while the leader could run it.
+    pub(crate) fn check_led(&mut self) {
+        for group in self.following() {
+            for index in 0..self.nodes.len() {
+                let holds =
+                    self.nodes[index].resources[group].holds && self.nodes[index].resources[group].job.is_none();
+                let could = |other: usize| other != index && self.could_take_over(other, index, group);
+                let wanted = holds
+                    && self.reported_lead(index, group) != LeaderState::Here
+                    && self.nodes[index].runs()
+                    && self.nodes[index].hands_up
+                    && !self.nodes[index].legacy
+                    && !self.is_in_maintenance(index)
+                    && !self.is_stuck(index, group)
+                    && !self.misses_one_of_several(index)
+                    && (0..self.nodes.len()).all(|node| !self.oracle.is_cloned(node, self.now))
+                    && (0..self.nodes.len()).any(could);
+                if !wanted {
+                    self.oracle.watches[index].unled.remove(&group);
+                    continue;
+                }
+                self.quiet = false;
+                let since = *self.oracle.watches[index].unled.entry(group).or_insert(self.now);
+                if self.now - since > 2 * nanos(self.plan.timing().keepalive()) + 2 * SECOND {
+                    let ms = (self.now - since) / MS;
+                    let what =
+                        format!("{} keeps group {group} for {ms} ms, and another node leads", self.nodes[index].name);
+                    self.oracle.violate(Invariant::W4, self.now, what);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+//! Tracks operators' moves for S10: a moved group stays where it is until its home node has failed and returned,
+//! regardless of earlier crashes. See claims.rs for the check of a failback.
+
+use crate::oracle::commands::selects;
+use crate::world::SimWorld;
+use std::collections::BTreeSet;
+use systole_core::api::output::GroupChange;
+use systole_core::{ClusterRequest, ClusterResponse, Event, GroupCause, RequestId, StartCause};
+
+/// The node to which an operator moved a group, and when the command succeeded.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ManualPlacement {
+    node: usize,
+    at: u64,
+}
+
+impl SimWorld {
+    /// Records the groups that an operator's command is meant to move.
+    pub(crate) fn note_move(&mut self, index: usize, id: RequestId, ask: &ClusterRequest) {
+        let node = &self.nodes[index];
+        let is_meant = |group: usize| match (ask, &node.settings.groups[group]) {
+            (ClusterRequest::Standby { which }, g) => {
+                node.resources[group].holds && selects(*which, g.home() == Some(&node.name))
+            }
+            (ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss, _) => true,
+            (ClusterRequest::Takeover { which }, g) => selects(*which, g.home() == Some(&node.name)),
+            (ClusterRequest::Move { group: key, node: to }, g) => {
+                g.key == *key && (*to == node.name || node.resources[group].holds)
+            }
+            _ => false,
+        };
+        let groups: BTreeSet<usize> = (0..node.resources.len()).filter(|group| is_meant(*group)).collect();
+        self.oracle.watches[index].moves.insert(id.0, groups);
+    }
+
+    /// Records whether a starting group was handed over by a peer, and whether that was a switchover.
+    pub(crate) fn note_handover(&mut self, event: &Event) {
+        let Event::Group { group, change: GroupChange::Acquiring, cause, .. } = event else { return };
+        let Some(group) = self.plan.groups().iter().position(|g| g.id == *group) else { return };
+        // With more than two nodes, a home node that misses one peer is owed a failback of every group started
+        // meanwhile, although it never failed.
+        if self.nodes.len() > 2 {
+            self.oracle.placed.remove(&group);
+        }
+        if let Some(GroupCause::Start(cause)) = cause
+            && cause.is_release()
+        {
+            self.oracle.given.insert(group, *cause == StartCause::Switchover);
+        } else {
+            self.oracle.given.remove(&group);
+        }
+    }
+
+    /// Records where the groups run when a move is reported as done.
+    pub(crate) fn note_moved(&mut self, index: usize, id: RequestId, answer: &ClusterResponse) {
+        let groups = self.oracle.watches[index].moves.remove(&id.0);
+        if !matches!(answer, ClusterResponse::Done { .. }) {
+            return;
+        }
+        for group in groups.into_iter().flatten() {
+            let mut holders = (0..self.nodes.len()).filter(|node| self.nodes[*node].resources[group].holds);
+            // If the move failed and the node started the group for another reason, it knows nothing of the operator's
+            // command.
+            let pair = self.nodes.len() == 2;
+            let sent = |node: usize| {
+                pair && node == index || self.oracle.given.get(&group).is_some_and(|planned| pair || *planned)
+            };
+            if let (Some(node), None) = (holders.next().filter(|node| sent(*node)), holders.next()) {
+                // With more than two nodes, the response may be delayed by other groups.
+                let at = if pair { self.now } else { self.nodes[node].resources[group].held_since };
+                self.oracle.placed.insert(group, ManualPlacement { node, at });
+            }
+        }
+    }
+
+    /// Did an operator move the group to this node, and has its home node been up ever since?
+    pub(crate) fn is_placed_by_hand(&self, index: usize, group: usize, home: usize) -> bool {
+        let Some(ManualPlacement { node, at }) = self.oracle.placed.get(&group).copied() else { return false };
+        let was_there = |node: usize| self.nodes[node].booted_at < at;
+        // For this node, a peer that it declared dead is gone until it is heard again.
+        let died = self.oracle.watches[index].deaths.contains_key(&home);
+        node == index && was_there(index) && was_there(home) && !died
+    }
+}

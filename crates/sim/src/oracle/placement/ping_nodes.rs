@@ -1,0 +1,51 @@
+//! Checks W2: a group moves because of ping nodes only if its target reaches one that the active node does not. The
+//! core's own tests check that such a move does happen.
+
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::GroupId;
+
+impl SimWorld {
+    /// Records a reply from a ping node.
+    pub(crate) fn note_pinged(&mut self, index: usize, host: usize) {
+        let own = self.nodes[index].own_time(self.now);
+        self.oracle.watches[index].pinged.insert(host, own);
+    }
+
+    /// Checks a handover to `other` because of ping nodes.
+    pub(crate) fn check_reach(&mut self, index: usize, group: GroupId, other: usize) {
+        self.ping_moves += 1;
+        let settings = &self.nodes[index].settings;
+        let (dead, deadping) = (nanos(settings.timing.deadtime()), nanos(settings.deadping));
+        // A node cannot know that it was frozen until it receives a message sent after the freeze.
+        let said = self.oracle.last_heard_said(index, other);
+        if self.nodes[index].thawed_at.is_some_and(|at| said.is_none_or(|said| at >= said)) {
+            return;
+        }
+        // The peer has restarted since its last report, so the oracle no longer knows what it reached.
+        if said.is_some_and(|said| said < self.nodes[other].booted_at) {
+            return;
+        }
+        // Use each node's own running time, because a stalled node sends no pings.
+        let since = |node: usize, at: u64| self.nodes[node].own_time(self.now).saturating_sub(at);
+        let answered = |node: usize, host: usize| self.oracle.watches[node].pinged.get(&host).copied();
+        let lacks = |host: usize| answered(index, host).is_none_or(|at| since(index, at) >= deadping / 100 * 97);
+        // A long stall restarts the timeout of every live ping node, and the peer's last heartbeat may be almost
+        // deadtime old.
+        let woke = self.oracle.words[other].woke().unwrap_or(0);
+        let has =
+            |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * dead);
+        if !(0..self.hosts.len()).any(|host| lacks(host) && has(host)) {
+            let (name, other) = (&self.nodes[index].name, &self.nodes[other].name);
+            let what = format!("{name} hands {group} over, but reaches every ping node that {other} reaches");
+            self.oracle.violate(Invariant::W2, self.now, what);
+        }
+    }
+
+    /// Has any host answered that node within that span of its own running time?
+    pub(crate) fn pinged_within(&self, index: usize, span: u64) -> bool {
+        let own = self.nodes[index].own_time(self.now);
+        self.oracle.watches[index].pinged.values().any(|at| own.saturating_sub(*at) <= span)
+    }
+}

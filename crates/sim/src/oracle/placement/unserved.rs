@@ -1,0 +1,204 @@
+//! Checks L13: a group that a live node could run is started in time, whatever failed there before.
+
+use crate::actions::pairs;
+use crate::clock::{MS, SECOND};
+use crate::fault::SimFaultKind;
+use crate::network::{LinkDirection, NetworkConditions};
+use crate::node::agents::AgentFaultCounts;
+use crate::oracle::Invariant;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use std::collections::BTreeSet;
+use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
+
+/// The longest retry delay after a failure.
+const PAUSE_NS: u64 = 10 * SECOND;
+/// A node that reaches nobody after a replug waits for a minute of its clock.
+const PORT_BLOCKED_NS: u64 = 61 * SECOND;
+
+/// The groups that a peer has failed to stop, according to any of its heartbeats, including replays.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct ObservedFailedStops {
+    groups: BTreeSet<GroupId>,
+    /// The failed stops count until the peer acknowledges a message of this node above this number.
+    above: (Generation, Sequence),
+    /// The peer's newest generation.
+    life: Generation,
+    /// This node has accepted that generation.
+    begun: bool,
+    /// That generation has acknowledged this node. The first acknowledgement only establishes trust.
+    believed: bool,
+}
+
+impl ObservedFailedStops {
+    /// Restores the record from disk. `said` is this node's own newest number.
+    pub(crate) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> ObservedFailedStops {
+        ObservedFailedStops { groups, above: said, ..ObservedFailedStops::default() }
+    }
+
+    pub(crate) fn contains(&self, group: GroupId) -> bool {
+        self.groups.contains(&group)
+    }
+}
+
+impl SimWorld {
+    /// Checks a group that no node holds. Each node has its own deadline to start it.
+    pub(crate) fn check_unserved(&mut self, group: usize) {
+        for index in 0..self.nodes.len() {
+            let could =
+                self.could_serve(index, group) && !self.is_in_maintenance(index) && !self.may_wait_for_silence(index);
+            let watch = &mut self.oracle.watches[index];
+            if !could {
+                watch.idle.remove(&group);
+                continue;
+            }
+            self.quiet = false;
+            let since = *watch.idle.entry(group).or_insert(self.now);
+            // Allow for a request to the peers or an ARP probe, and for the start. Clocks may be one percent slow.
+            let keepalive = nanos(self.plan.timing().keepalive());
+            let allowed = 2 * keepalive + 3 * SECOND;
+            let failed = watch.failures.get(&group).map_or(0, |at| at + PAUSE_NS / 100 * 102);
+            if self.now > since.max(failed) + allowed {
+                let ms = (self.now - since) / MS;
+                let what = format!(
+                    "group {group} is down, although {} has been able to run it for {ms} ms",
+                    self.nodes[index].name
+                );
+                self.oracle.violate(Invariant::L13, self.now, what);
+            }
+        }
+    }
+
+    /// May the node wait although a peer is dead? Maintenance may have extended the peer's addresses. Also, after a
+    /// replug, the death of the only neighbour looks like a blocked port.
+    fn may_wait_for_silence(&self, index: usize) -> bool {
+        let is_replugged = self.nodes[index].unplugged_at.is_some_and(|at| self.now < at + PORT_BLOCKED_NS);
+        let may_be_blocked = is_replugged && !self.plan.neighbours && self.injected.times(SimFaultKind::Router) > 0;
+        self.nodes.iter().any(|node| node.core.is_none()) && (self.may_have_stayed(index) || may_be_blocked)
+    }
+
+    /// Updates a peer's failed stops from one of its heartbeats.
+    pub(crate) fn note_unstopped(&mut self, to: usize, from: usize, life: Generation, beat: &Beat) {
+        let newest = self.oracle.newest[to];
+        let unstopped = self.oracle.watches[to].unstopped.entry(from).or_default();
+        if life > unstopped.life {
+            unstopped.begun = unstopped.life == Generation::default();
+            (unstopped.life, unstopped.believed, unstopped.above) = (life, false, newest);
+        }
+        let answer = beat.acks.iter().find(|hears| hears.node == self.nodes[to].name);
+        if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
+            // The earlier incarnation is still running, although a message named a newer one.
+            let goes_on = life < unstopped.life;
+            if std::mem::replace(&mut unstopped.believed, true) && unstopped.begun || goes_on {
+                unstopped.groups.clear();
+            }
+            unstopped.above = newest;
+        }
+        for claim in beat.claims.iter().filter(|claim| claim.state == ClaimState::Blocked) {
+            unstopped.groups.insert(claim.group);
+            unstopped.above = newest;
+        }
+    }
+
+    /// Records that a node has accepted a new incarnation of a peer.
+    pub(crate) fn note_incarnation(&mut self, of: &NodeName, by: usize) {
+        let (newest, of) = (self.oracle.newest[by], self.nodes.iter().position(|node| node.name == *of));
+        if let Some(unstopped) = of.and_then(|of| self.oracle.watches[by].unstopped.get_mut(&of)) {
+            (unstopped.begun, unstopped.believed, unstopped.above) = (true, true, newest);
+        }
+    }
+
+    /// Records that a node has declared a peer dead. On its return, the peer must acknowledge a new message.
+    pub(crate) fn note_death(&mut self, of: usize, by: usize) {
+        let newest = self.oracle.newest[by];
+        self.oracle.watches[by].unstopped.entry(of).or_default().above = newest;
+        self.oracle.watches[by].deaths.insert(of, self.now);
+    }
+
+    /// Resets the deadlines of a group that some node holds.
+    pub(crate) fn note_served(&mut self, group: usize) {
+        for watch in &mut self.oracle.watches {
+            watch.idle.remove(&group);
+        }
+    }
+
+    /// Is the node healthy, with no known reason against the start and no peer to wait for?
+    fn could_serve(&self, index: usize, group: usize) -> bool {
+        let calm = self.conditions == NetworkConditions::default() && !self.nodes.iter().any(|n| n.legacy);
+        calm && self.all_hear_each_other()
+            && self.is_healthy(index, group)
+            && (0..self.nodes.len()).all(|other| other == index || self.would_not_object(index, other, group))
+    }
+
+    /// Do all live nodes receive each other? Otherwise one may defer to a less connected peer, and no node starts the
+    /// group.
+    fn all_hear_each_other(&self) -> bool {
+        let lately = self.now.saturating_sub(nanos(self.plan.timing().keepalive()) * 3 / 2);
+        let lives = |node: &usize| self.nodes[*node].core.is_some();
+        let heard = |one: usize, other: usize| self.oracle.last_heard(one, other).is_some_and(|at| at >= lately);
+        pairs(self.nodes.len()).filter(|(one, other)| lives(one) && lives(other)).all(|(one, other)| heard(one, other))
+    }
+
+    /// Are the node, its links and the group's agents healthy?
+    fn is_healthy(&self, index: usize, group: usize) -> bool {
+        let node = &self.nodes[index];
+        let settings = &node.settings.groups[group];
+        let free = |beat: &Beat| beat.claims.iter().any(|claim| claim.group == settings.id && !claim.state.is_held());
+        let sound = |beat: &Beat| !beat.leaving && beat.configuration == node.settings.digest && free(beat);
+        node.runs()
+            && node.hands_up
+            && node.pulled.iter().all(|causes| *causes == 0)
+            && self.has_been_awake(index)
+            && settings.rank(&node.name).is_some()
+            && self.may_run_led(index, group)
+            && node.resources[group].faults == AgentFaultCounts::default()
+            // An agent that is already hanging outlasts the end of the fault.
+            && node.resources[group].job.is_none()
+            && !self.is_stuck(index, group)
+            && self.oracle.watches[index].beat.as_ref().is_some_and(|beat| sound(beat))
+            && !self.oracle.doubtful(index)
+    }
+
+    /// Has the node run undisturbed for long enough to have rechecked everything?
+    fn has_been_awake(&self, index: usize) -> bool {
+        let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
+        let node = &self.nodes[index];
+        let since = node.away_at.max(node.unplugged_at).max(node.thawed_at).max(self.oracle.forged_at[index]);
+        // A node waits for deadtime after losing all carriers, and a direct cable has none while the peer is off.
+        let rewired = |wire: &LinkDirection| wire.broken_at.is_some_and(|at| at >= lately);
+        !self.wires.iter().any(rewired)
+            && since.is_none_or(|at| at < lately)
+            && self.lossy_at.is_none_or(|at| at < lately)
+            && self.conditions_changed_at <= lately
+    }
+
+    /// Is `other` no obstacle to the start? It must be connected and not hold the group, or have been dead for long
+    /// enough.
+    fn would_not_object(&self, index: usize, other: usize, group: usize) -> bool {
+        let id = self.nodes[index].settings.groups[group].id;
+        let said = self.oracle.watches[index].unstopped.get(&other);
+        let blocked = said.is_some_and(|said| said.groups.contains(&id)) || self.is_stuck(other, group);
+        let alike = self.nodes[other].settings.digest == self.nodes[index].settings.digest;
+        if blocked || !alike {
+            return false;
+        }
+        let Some(heard) = self.oracle.last_heard(index, other) else { return false };
+        let dead = nanos(self.plan.timing().deadtime());
+        if self.oracle.doubtful(other) {
+            return false;
+        }
+        if self.nodes[other].core.is_none() {
+            // A peer that has announced a restart is waited for.
+            let beat = self.oracle.watches[other].beat.as_ref();
+            let away = beat.and_then(|beat| beat.back_within_ms).map_or(0, |ms| u64::from(ms) * MS);
+            let unread = self.oracle.watches[index].unread.get(&other).copied().unwrap_or_default();
+            // A peer of which only the shutdown message arrived is waited for as at start-up.
+            let known = self.oracle.words[index].peer_claim(other, id).is_some();
+            return known
+                && self.would_have_quorum(index, other)
+                && self.now - heard.max(unread) > dead.max(away) / 100 * 102;
+        }
+        let held = self.oracle.words[index].peer_claim(other, id).is_none_or(|claim| claim.state.is_held());
+        !held && self.has_been_awake(other) && self.nodes[other].hands_up
+    }
+}

@@ -1,0 +1,155 @@
+//! Checks the quorum: a silent node is taken over only after it has released its groups (V1), the nodes' quorum rules
+//! stay at most one step apart (V2), and an active node that can reach another voter keeps its lease (V3).
+
+use super::{Invariant, InvariantViolation};
+use crate::clock::{MS, SECOND};
+use crate::network::NetworkConditions;
+use crate::node::logic::NodeLogic;
+use crate::run::nanos;
+use crate::world::SimWorld;
+use systole_core::{QuorumRule, ThirdVoter};
+
+impl SimWorld {
+    /// The rule that a node follows, or would at its next start.
+    fn rule_of(&self, index: usize) -> QuorumRule {
+        let node = &self.nodes[index];
+        let kept = if node.settings.third.is_some() { node.disk.agreed } else { None };
+        node.core
+            .as_ref()
+            .map_or_else(|| kept.map_or(QuorumRule::Pair, |agreed| QuorumRule::of(agreed.number)), NodeLogic::rule)
+    }
+
+    /// Has lost state or a forged message made the nodes' view of their agreement wrong?
+    fn is_misled(&self) -> bool {
+        let oracle = &self.oracle;
+        self.witness.misled || oracle.forged_at.iter().chain(&oracle.cloned_at).any(Option::is_some)
+    }
+
+    /// Checks V1 when a node starts a group that `other` actually holds.
+    pub(crate) fn check_vote(&mut self, index: usize, other: usize, group: usize) {
+        let as_a_pair = self.nodes.len() == 2 && self.rule_of(index) == QuorumRule::Pair;
+        let excused = self.plan.third().is_some() && (self.is_misled() || self.could_not_release(index, other, group));
+        if as_a_pair || excused || self.oracle.is_forgetful(other) {
+            return;
+        }
+        let (me, holder) = (&self.nodes[index].name, &self.nodes[other].name);
+        let what = format!("{me} starts group {group} under {:?}, and {holder} holds it", self.rule_of(index));
+        self.oracle.violate(Invariant::V1, self.now, what);
+    }
+
+    /// Was the holder unable to release the group in time? A lease does not end on a frozen node. Without a daemon only
+    /// address expiry ends it, which is too late after fast failure detection, or if the timing leaves no whole second
+    /// of margin.
+    fn could_not_release(&self, index: usize, other: usize, group: usize) -> bool {
+        let (holder, timing) = (&self.nodes[other], self.plan.timing());
+        let dead = nanos(timing.deadtime());
+        let lately = |at: Option<u64>| at.is_some_and(|at| self.now - at < dead + SECOND);
+        let without_daemon = !holder.runs() || lately(holder.away_at);
+        let lifetime = self.plan.lifetime_s().map(|seconds| u64::from(seconds) * SECOND);
+        let by_sign = self.oracle.last_heard(index, other).is_some_and(|at| self.now - at < dead / 100 * 98);
+        let kernel_late = by_sign || lifetime.is_none_or(|lifetime| lifetime < nanos(timing.lease()) + SECOND);
+        holder.frozen.is_some()
+            || holder.clock.stood > 0 && without_daemon
+            || without_daemon && kernel_late
+            || holder.core.is_some() && !holder.hands_up
+            || holder.maintained.is_some() && without_daemon
+            || self.is_stuck(other, group)
+    }
+
+    /// Checks the part of V2 that must hold at every moment.
+    pub(crate) fn check_rules(&mut self) {
+        if self.plan.third().is_none() || self.is_misled() {
+            return;
+        }
+        let follows = |rule| {
+            self.nodes.iter().find(|node| !node.legacy && node.core.as_ref().is_some_and(|core| core.rule() == rule))
+        };
+        if let (Some(one), Some(other)) = (follows(QuorumRule::Pair), follows(QuorumRule::Majority)) {
+            let what = format!("{} uses the two-node rule while {} uses the majority rule", one.name, other.name);
+            self.oracle.violate(Invariant::V2, self.now, what);
+        }
+    }
+
+    /// Checks that all nodes use the majority rule after a long healthy period (V2).
+    pub(crate) fn demand_majority(&mut self) -> Result<(), InvariantViolation> {
+        let behind = (0..self.nodes.len()).find(|index| self.rule_of(*index) != QuorumRule::Majority);
+        if let Some(index) = behind
+            && self.plan.third().is_some()
+        {
+            let what = format!(
+                "all three voters work, but {} uses the rule {:?}",
+                self.nodes[index].name,
+                self.rule_of(index)
+            );
+            self.oracle.violate(Invariant::V2, self.now, what);
+        }
+        self.check_invariants()
+    }
+
+    /// Checks V3 when a node stops a group for lack of quorum.
+    pub(super) fn check_lease(&mut self, index: usize) {
+        let since = self.now.saturating_sub(nanos(self.plan.timing().deadtime()) + 500 * MS);
+        if !self.is_undisturbed(index, since) {
+            return;
+        }
+        let mut others = (0..self.nodes.len()).filter(|other| *other != index);
+        let whole = |world: &mut SimWorld, other: usize| {
+            let both_ways = !world.impaired_since(index, other, since) && !world.impaired_since(other, index, since);
+            // A peer does not vote for a node that it has voted dead, or whose incarnation it does not trust yet.
+            both_ways && world.nodes.len() == 2 && world.is_undisturbed(other, since)
+        };
+        let by_node = others.any(|other| whole(self, other));
+        let by_witness = self.rule_of(index) == QuorumRule::Majority
+            && self.has_witness_since(index, since.saturating_sub(self.now - since));
+        if by_node || by_witness {
+            let what =
+                format!("{} stops for lack of quorum although another voter was reachable", self.nodes[index].name);
+            self.oracle.violate(Invariant::V3, self.now, what);
+        }
+    }
+
+    /// Has the node run since then without a stall, an impostor or a degraded network?
+    fn is_undisturbed(&self, index: usize, since: u64) -> bool {
+        let node = &self.nodes[index];
+        let awake = node.runs() && node.hands_up && node.away_at.is_none_or(|at| at < since);
+        let calm = self.conditions == NetworkConditions::default() && self.conditions_changed_at < since;
+        awake && calm && !self.is_misled() && !self.oracle.doubtful(index)
+    }
+
+    /// Has the witness been healthy and reachable from this node since then?
+    fn has_witness_since(&self, index: usize, since: u64) -> bool {
+        let rewired = self.wires.iter().any(|wire| wire.broken_at.is_some_and(|at| at >= since));
+        let node = &self.nodes[index];
+        self.plan.third() != Some(&ThirdVoter::Node)
+            && self.witness.is_healthy_since(since)
+            && self.is_reached(index, 0)
+            && node.wrong_key == 0
+            && !rewired
+    }
+
+    /// Would this node have quorum by now to take over from the `dead` node?
+    pub(super) fn would_have_quorum(&self, index: usize, dead: usize) -> bool {
+        let since = self.now.saturating_sub(3 * nanos(self.plan.timing().deadtime()) + 10 * SECOND);
+        let long_dead = self.nodes[dead].away_at.is_some_and(|at| at < since);
+        match self.rule_of(index) {
+            QuorumRule::Pair => self.nodes.len() == 2,
+            QuorumRule::Majority if long_dead && self.is_undisturbed(index, since) => {
+                let mut third = (0..self.nodes.len()).filter(|third| ![index, dead].contains(third));
+                // An emptied store counts as a different witness.
+                let witness = self.witness.troubled_at.is_none() && self.has_witness_since(index, since);
+                // A node that has just started waits for all peers. A node that has left a peer to run alone does not
+                // vote it dead.
+                let initdead = nanos(self.plan.timing().initdead());
+                let free = |node: usize| self.nodes[node].disk.agreed.is_some_and(|agreed| agreed.spares.is_none());
+                let votes = |node: usize| {
+                    free(node)
+                        && self.nodes[node].booted_at + initdead < since
+                        && self.rule_of(node) == QuorumRule::Majority
+                };
+                witness && free(index)
+                    || votes(index) && third.any(|third| self.is_undisturbed(third, since) && votes(third))
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Records the inputs and outputs of one simulated node in the daemon's format, with one recording for each
+//! incarnation.
+
+use crate::generate::generate_script;
+use crate::node::logic::NodeLogic;
+use crate::run::play_recorded;
+use std::path::Path;
+use std::process::ExitCode;
+use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::{ClusterSettings, Input, Moment, NodeIdentity, Output};
+
+/// The recorded inputs and outputs of one node.
+#[derive(Debug, Clone)]
+pub struct NodeRecorder {
+    node: usize,
+    lives: Vec<Vec<RecordingEntry>>,
+}
+
+impl NodeRecorder {
+    /// Creates an empty recorder for the node with this index.
+    pub fn new(node: usize) -> NodeRecorder {
+        NodeRecorder { node, lives: Vec::new() }
+    }
+
+    /// Returns one recording for each incarnation.
+    pub fn lives(self) -> Vec<Vec<RecordingEntry>> {
+        self.lives
+    }
+
+    pub(crate) fn record_boot(&mut self, node: usize, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) {
+        if node == self.node {
+            let origin =
+                RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
+            let program = env!("CARGO_PKG_VERSION").to_owned();
+            self.lives.push(vec![RecordingEntry::Head(Box::new(RecordingHeader {
+                format: FORMAT,
+                program,
+                at_ms: 0,
+                origin,
+            }))]);
+        }
+    }
+
+    pub(crate) fn record_input(&mut self, node: usize, at: Moment, input: &Input) {
+        if let (true, Some(life)) = (node == self.node, self.lives.last_mut()) {
+            life.push(RecordingEntry::Turn(RecordedTurn { at, input: input.clone(), outputs: Vec::new() }));
+        }
+    }
+
+    pub(crate) fn record_output(&mut self, node: usize, core: &mut NodeLogic, output: &Output) {
+        if node != self.node {
+            return;
+        }
+        if let Some(RecordingEntry::Turn(turn)) = self.lives.last_mut().and_then(|life| life.last_mut()) {
+            turn.outputs.push(output.clone());
+            if matches!(output, Output::Exit | Output::Restart { .. }) {
+                // The world does not poll a core after it has exited, but a replay does.
+                turn.outputs.push(core.poll());
+            }
+        }
+    }
+}
+
+/// Runs `record SEED NODE DIR`: creates the directory, and writes one file for each incarnation of the node.
+pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
+    let (Ok(seed), Ok(node)) = (seed.parse(), node.parse()) else {
+        eprintln!("systole-sim: record needs a seed, a node index (counted from 0) and a directory");
+        return ExitCode::from(2);
+    };
+    let (report, lives) = play_recorded(&generate_script(seed), node);
+    let save = || -> std::io::Result<()> {
+        std::fs::create_dir(dir)?;
+        for (number, life) in (1..).zip(&lives) {
+            let file = std::fs::File::create_new(dir.join(format!("{number:08}.jsonl")))?;
+            systole_recording::write(life, std::io::BufWriter::new(file))?;
+        }
+        Ok(())
+    };
+    if let Err(error) = save() {
+        eprintln!("systole-sim: {}: {error}", dir.display());
+        return ExitCode::from(2);
+    }
+    println!(
+        "seed {seed}: {} recordings of node {node} in {}; faults: {}",
+        lives.len(),
+        dir.display(),
+        report.injected
+    );
+    ExitCode::SUCCESS
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,137 @@
+//! Lasting faults of links, nodes, agents and the witness. See actions.rs for their effects.
+
+/// A fault with a start and an end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LastingFault {
+    /// All links lose frames.
+    Loss { per_mille: u64 },
+    /// LANs deliver some frames twice.
+    Duplicate { per_mille: u64 },
+    /// All links corrupt some frames.
+    Corrupt { per_mille: u64 },
+    /// Serial links insert and drop bytes.
+    Noise { per_mille: u64 },
+    /// LANs delay each frame by up to this long.
+    Delay { ms: u64 },
+    /// One link drops all traffic, but keeps its carrier.
+    Silent { link: usize },
+    /// A node is cut off from all others.
+    Alone { node: usize },
+    /// A firewall drops all heartbeats from and to a node, and nothing else.
+    Filtered { node: usize },
+    /// A firewall drops the heartbeats from one node to another, and nothing else.
+    FilteredTo { from: usize, to: usize },
+    /// All traffic from one node to another is dropped.
+    OneWay { from: usize, to: usize },
+    /// Traffic from one node to another is dropped on one link.
+    OneWayOn { from: usize, to: usize, link: usize },
+    /// Two nodes are partitioned from each other.
+    Pair { one: usize, other: usize },
+    /// A cable is unplugged.
+    Carrier { node: usize, link: usize },
+    /// A switch port drops all traffic, but keeps its carrier.
+    Port { node: usize, link: usize },
+    /// The router answers nobody.
+    Router,
+    /// A group's agent or service is faulty on one node.
+    Agent { misdeed: SimAgentFault, node: usize, group: usize },
+    /// Some frames come very much later than others.
+    Tail { per_mille: u64 },
+    /// Some frames arrive one to three keepalives late.
+    Reorder { per_mille: u64 },
+    /// A link alternates between working and losing everything (Gilbert-Elliott).
+    Bursts { link: usize },
+    /// A link loses and regains its carrier with this period.
+    Flapping { node: usize, link: usize, ms: u64 },
+    /// The heart process gets the CPU only briefly.
+    Starved { node: usize },
+    /// The heart process is busy with junk traffic most of the time, in short bursts.
+    Flood { node: usize },
+    /// Another host sends heartbeats with this node's name and a different UUID.
+    Clone { node: usize },
+    /// Memory is short: the heart process stalls on paging, and the kernel occasionally kills a daemon process.
+    OutOfMemory { node: usize },
+    /// A ping node stops answering all nodes, or only the node `by`, while heartbeats still pass.
+    Unanswered { host: usize, by: Option<usize> },
+    /// The application of a group has no leader.
+    Leaderless { group: usize },
+    /// The leader check gets no response on this node.
+    Mute { node: usize, group: usize },
+    /// The hands process cannot fork.
+    ForkFails { node: usize },
+    /// Nothing can be written.
+    DiskFull { node: usize },
+    /// Nothing can be read or written.
+    DiskUnreadable { node: usize },
+    /// Writes hang, and the daemon cannot start.
+    DiskHangs { node: usize },
+    /// The witness is faulty.
+    Witness(SimWitnessFault),
+    /// The fence of that node is broken.
+    Fence { node: usize, fault: SimFenceFault },
+    /// The node's key differs from that of its peers.
+    WrongKey { node: usize },
+}
+
+/// A fault of the witness.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SimWitnessFault {
+    /// No node reaches the witness.
+    Down,
+    /// One node does not reach it.
+    CutFrom { node: usize },
+    /// Each way takes up to this long.
+    Slow { ms: u64 },
+    /// Half of the responses are lost, although their requests took effect.
+    Mute,
+    /// The witness's disk is full.
+    Full,
+    /// The store lets both nodes create the same entry.
+    NotAtomic,
+    /// The second node works on a copy of the store, as behind a caching mount.
+    Cached,
+    /// The store is backed up when the fault starts, and restored when it ends.
+    Restored,
+    /// A store accepts writes and does not keep them.
+    LosesWrites,
+    /// Another cluster with the same node names uses the store, and renews a lease in it.
+    Shared,
+}
+
+/// A fault of a fence device.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SimFenceFault {
+    /// The device does not answer.
+    Down,
+    /// The device switches a machine outside the cluster, and has failed `systole fence test` for that.
+    WrongPlug,
+}
+
+/// A fault of an agent or its service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SimAgentFault {
+    /// Every start fails.
+    StartFails,
+    /// Every stop fails.
+    StopFails,
+    /// Agents hang until their timeout.
+    Hangs,
+    /// Agents take most of their timeout.
+    Slow,
+    /// The start reports success and adds the address, but the service does not run.
+    StartLies,
+    /// The agent reports a running service as stopped. The address is still detected.
+    StatusLies,
+    /// The agent dies during its job, which is then cancelled.
+    Dies,
+    /// The service crashes at once, and again after each start.
+    ServiceDies,
+    /// The service hangs at once, and again after each start.
+    ServiceHangs,
+    /// The service runs, and its port refuses clients.
+    PortRefuses,
+    /// The clients' network, which carries no heartbeats, does not reach this node.
+    Unreachable,
+    /// Somebody has started the service by hand.
+    Stray,
+}

@@ -1,0 +1,124 @@
+//! The events that can be scheduled. See event_loop.rs for their dispatch.
+
+use crate::actions::PendingWrite;
+use crate::actions::fence::SimFenceRequest;
+use crate::actions::witness::WitnessTraffic;
+use crate::network::arp_probe::ArpRound;
+use crate::network::frame::InFlightFrame;
+use crate::script::LastingFault;
+use systole_core::JobId;
+
+/// A scheduled event.
+#[derive(Debug, Clone)]
+pub(crate) enum ScheduledEvent {
+    Arrive {
+        from: usize,
+        to: usize,
+        link: usize,
+        parcel: InFlightFrame,
+    },
+    JobEnds {
+        node: usize,
+        hands_life: u64,
+        group: usize,
+        id: JobId,
+    },
+    HandsReady {
+        node: usize,
+        life: u64,
+        hands_life: u64,
+    },
+    Released {
+        node: usize,
+        hands_life: u64,
+    },
+    Boot {
+        node: usize,
+        life: u64,
+    },
+    Ends {
+        trouble: LastingFault,
+        era: u64,
+    },
+    /// The next ARP probe of a round is sent, or the round ends.
+    ArpProbe(ArpRound),
+    /// The addresses whose lifetime ends at `until`, on the node's clock, expire.
+    Expires {
+        node: usize,
+        until: u64,
+    },
+    /// A burst of probes to a peer's host ends.
+    Examined {
+        node: usize,
+        hands_life: u64,
+        other: usize,
+        answered: bool,
+    },
+    /// A round of neighbour probes ends.
+    NeighbourProbe {
+        node: usize,
+        hands_life: u64,
+        id: u64,
+    },
+    /// A host probe is sent, answered, or times out.
+    HostProbe {
+        node: usize,
+        other: usize,
+    },
+    /// A message to or from the witness arrives.
+    Witness {
+        node: usize,
+        traffic: Box<WitnessTraffic>,
+    },
+    /// Primaries commit a write, and replica scripts run.
+    Replication,
+    /// A request to a fence device completes.
+    Fence(SimFenceRequest),
+    Turn {
+        id: u64,
+    },
+    /// An application's leader election ends.
+    Leads {
+        group: usize,
+        to: Option<usize>,
+        choice: u64,
+    },
+    /// A node runs its leader checks.
+    LeaderCheck {
+        node: usize,
+        hands_life: u64,
+    },
+    /// A node pings all ping nodes.
+    Pings {
+        node: usize,
+        life: u64,
+    },
+    WriteEnds {
+        node: usize,
+        hands_life: u64,
+        kept: PendingWrite,
+    },
+    Replayed {
+        to: usize,
+    },
+    /// A faulty service crashes or hangs after its start.
+    Fails {
+        node: usize,
+        group: usize,
+        job: JobId,
+    },
+    /// The hands process detects a crashed or hung service.
+    FailureDetected {
+        node: usize,
+        hands_life: u64,
+        group: usize,
+        down: u64,
+    },
+    /// The deadline for the core's reaction to a failed service passes.
+    ReactionDeadline {
+        node: usize,
+        hands_life: u64,
+        group: usize,
+        down: u64,
+    },
+}

@@ -1,0 +1,358 @@
+//! The event loop: advances time from one event to the next, and runs the oracle after each.
+
+use crate::actions::fence::SimFenceRequest;
+use crate::clock::{MS, SECOND};
+use crate::network::arp_probe::ArpRound;
+use crate::network::{NetworkConditions, SimLinkKind};
+use crate::node::QueuedInput;
+use crate::oracle::{ActualHolder, InvariantViolation};
+use crate::run::nanos;
+use crate::world::{ScheduledEvent, SimWorld};
+use systole_core::{GroupCondition, HostCheckResult, Input, JobKind};
+
+/// A wake-up that is later than this counts as a stall, as in the daemon.
+const STALL_NS: u64 = 100 * MS;
+/// This many events without any time passing are an endless loop.
+const AT_ONCE_MAX: u32 = 20_000;
+
+impl SimWorld {
+    /// Lets `span` nanoseconds pass.
+    ///
+    /// # Errors
+    /// An invariant was violated. The simulation stops at that moment.
+    pub fn run(&mut self, span: u64) -> Result<(), InvariantViolation> {
+        let end = self.now + span;
+        let mut at_once = 0;
+        self.quiet = false;
+        self.resume_host_probes();
+        while let Some(next) = self.next_moment().filter(|at| *at <= end) {
+            at_once = if next > self.now { 0 } else { at_once + 1 };
+            if at_once > AT_ONCE_MAX {
+                self.oracle.endless_loop(self.now, &self.nodes[0].name);
+                return self.oracle.verdict();
+            }
+            self.count_time(next - self.now);
+            self.now = next;
+            self.process_due_event();
+            if self.quiet { self.oracle.verdict() } else { self.check_invariants() }?;
+        }
+        self.count_time(end - self.now);
+        self.now = end;
+        Ok(())
+    }
+
+    /// Lets `span` nanoseconds pass in a rehearsal, without the oracle.
+    pub(crate) fn pass(&mut self, span: u64) {
+        let end = self.now + span;
+        let mut at_once = 0;
+        self.idle.note_change(self.now);
+        self.quiet = false;
+        self.resume_host_probes();
+        while let Some(next) = self.next_moment().filter(|at| *at <= end && at_once <= AT_ONCE_MAX) {
+            if self.idle.enabled && self.idle.next_try < next {
+                self.now = self.now.max(self.idle.next_try);
+                self.try_to_jump(end);
+                continue;
+            }
+            at_once = if next > self.now { 0 } else { at_once + 1 };
+            self.now = next;
+            self.process_due_event();
+            if !std::mem::replace(&mut self.quiet, true) {
+                self.resume_host_probes();
+                self.log_placement();
+            }
+        }
+        self.now = end;
+    }
+
+    /// Advances to the next event and processes it.
+    ///
+    /// # Errors
+    /// An invariant was violated.
+    pub(crate) fn one_event(&mut self) -> Result<(), InvariantViolation> {
+        if let Some(next) = self.next_moment() {
+            self.count_time(next - self.now);
+            self.now = next;
+            self.process_due_event();
+        }
+        self.check_invariants()
+    }
+
+    fn next_moment(&self) -> Option<u64> {
+        let queued = self.queue.next_at();
+        let wakes = self.nodes.iter().filter(|n| n.core.is_some()).map(|n| n.paused_until.unwrap_or(n.wake));
+        queued.into_iter().chain(wakes).min().map(|at| at.max(self.now))
+    }
+
+    /// Checks the invariants against the actual state.
+    pub(crate) fn check_invariants(&mut self) -> Result<(), InvariantViolation> {
+        self.resume_host_probes();
+        self.log_placement();
+        if !self.judged {
+            return Ok(());
+        }
+        self.check_carrier();
+        self.check_clients();
+        self.check_led();
+        self.check_rules();
+        // The durations of split brains and unplugged cables are limited, so they need a check after every event.
+        self.quiet = self.chronicle.is_none() && self.nodes.iter().all(|n| n.pulled.iter().all(|causes| *causes == 0));
+        self.check_leaving();
+        for group in 0..self.plan.groups().len() {
+            self.update_tally(group);
+            self.check_reported_health(group);
+            if self.nodes.iter().any(|n| n.resources[group].holds) {
+                self.note_served(group);
+            } else {
+                self.check_unserved(group);
+            }
+            let mut holders = (0..self.nodes.len()).filter(|i| self.nodes[*i].resources[group].holds);
+            if let (Some(first), Some(second)) = (holders.next(), holders.next()) {
+                self.quiet = false;
+                let (first, second) = (self.holder(first, group), self.holder(second, group));
+                let apart = self.impaired_since(first.node, second.node, self.now)
+                    || self.impaired_since(second.node, first.node, self.now)
+                    || self.hears_a_clone(first.node, second.node)
+                    || self.hears_a_clone(second.node, first.node)
+                    || self.conditions != NetworkConditions::default();
+                self.oracle.doubled(group, &first, &second, apart, self.now);
+            } else {
+                self.oracle.single(group);
+            }
+        }
+        self.oracle.verdict()
+    }
+
+    /// Could the node be reading, after a stall, the queued messages of a clone of `other`?
+    fn hears_a_clone(&self, index: usize, other: usize) -> bool {
+        let lately = self.now.saturating_sub(2 * nanos(self.plan.timing().deadtime()));
+        self.oracle.cloned_at[other].is_some() && self.nodes[index].away_at.is_some_and(|at| at >= lately)
+    }
+
+    fn holder(&self, index: usize, group: usize) -> ActualHolder {
+        let node = &self.nodes[index];
+        let resource = &node.resources[group];
+        let stops = matches!(resource.job, Some((_, JobKind::Stop | JobKind::Yield)));
+        let stuck = resource.found == GroupCondition::Partial && resource.job.is_none() || self.is_stuck(index, group);
+        ActualHolder { node: index, excused: !node.runs() || !node.hands_up || stops || stuck }
+    }
+
+    fn process_due_event(&mut self) {
+        if let Some(happening) = self.queue.due(self.now) {
+            self.dispatch(happening);
+            self.deliver_deferred_inputs();
+            return;
+        }
+        for index in 0..self.nodes.len() {
+            let node = &self.nodes[index];
+            match node.paused_until {
+                Some(until) if until <= self.now => self.resume(index),
+                None if node.core.is_some() && node.wake <= self.now => self.input(index, Input::Tick),
+                _ => {}
+            }
+            self.deliver_deferred_inputs();
+        }
+    }
+
+    /// Delivers the inputs that arose while a core was being polled.
+    fn deliver_deferred_inputs(&mut self) {
+        while let Some((index, hands_life, input)) = self.late.pop() {
+            if self.nodes[index].hands_incarnation == hands_life {
+                self.input(index, input);
+            }
+        }
+    }
+
+    fn dispatch(&mut self, happening: ScheduledEvent) {
+        self.quiet &= matches!(
+            happening,
+            ScheduledEvent::Arrive { .. } | ScheduledEvent::HostProbe { .. } | ScheduledEvent::Witness { .. }
+        );
+        if let Some(until) = self.held_up(&happening) {
+            return self.push(until, happening);
+        }
+        self.idle.note_happening(&happening, self.now);
+        match happening {
+            ScheduledEvent::Arrive { from, to, link, parcel } => self.arrive(from, to, link, parcel),
+            ScheduledEvent::JobEnds { node, hands_life, group, id } => self.end_job(node, hands_life, group, id),
+            ScheduledEvent::HandsReady { node, life, hands_life } => self.hands_ready(node, life, hands_life),
+            ScheduledEvent::HostProbe { node, other } => self.step_host_probe(node, other),
+            ScheduledEvent::Witness { node, traffic } => self.deliver_witness_traffic(node, *traffic),
+            ScheduledEvent::ArpProbe(round) => self.continue_arp_round(round),
+            ScheduledEvent::Examined { node, hands_life, other, answered }
+                if self.nodes[node].hands_incarnation == hands_life =>
+            {
+                self.end_examination(node, other, answered);
+            }
+            ScheduledEvent::NeighbourProbe { node, hands_life, id } => self.probe_neighbours(node, hands_life, id),
+            ScheduledEvent::Released { node, hands_life } => self.released(node, hands_life),
+            ScheduledEvent::Boot { node, life } if self.nodes[node].incarnation == life => self.boot(node),
+            ScheduledEvent::Ends { trouble, era } if self.era == era => self.set_fault(trouble, false),
+            ScheduledEvent::Leads { group, to, choice } => self.finish_election(group, to, choice),
+            ScheduledEvent::LeaderCheck { node, hands_life } => self.run_leader_checks(node, hands_life),
+            ScheduledEvent::Replication => self.replication_round(),
+            ScheduledEvent::Fence(shot) => self.finish_fence(shot),
+            ScheduledEvent::Turn { id } => self.next_fault_phase(id),
+            ScheduledEvent::Pings { node, life } => self.ping(node, life),
+            ScheduledEvent::WriteEnds { node, hands_life, kept } => self.finish_write(node, hands_life, kept),
+            ScheduledEvent::Replayed { to } => self.replay(to, false),
+            ScheduledEvent::Fails { node, group, job } => self.service_may_fail(node, group, job),
+            ScheduledEvent::FailureDetected { node, hands_life, group, down } => {
+                self.report_service_failure(node, hands_life, group, down)
+            }
+            ScheduledEvent::ReactionDeadline { node, hands_life, group, down } => {
+                self.check_service(node, hands_life, group, down)
+            }
+            ScheduledEvent::Expires { node, until } => self.expire(node, until),
+            ScheduledEvent::Boot { .. } | ScheduledEvent::Ends { .. } | ScheduledEvent::Examined { .. } => {}
+        }
+    }
+
+    /// Returns when to retry an event of a frozen node's hands process. That is within a second, because a repair may
+    /// end the freeze early.
+    pub(crate) fn held_up(&self, happening: &ScheduledEvent) -> Option<u64> {
+        let (ScheduledEvent::JobEnds { node, .. }
+        | ScheduledEvent::HandsReady { node, .. }
+        | ScheduledEvent::ArpProbe(ArpRound { node, .. })
+        | ScheduledEvent::Examined { node, .. }
+        | ScheduledEvent::HostProbe { node, .. }
+        | ScheduledEvent::NeighbourProbe { node, .. }
+        | ScheduledEvent::LeaderCheck { node, .. }
+        | ScheduledEvent::Fence(SimFenceRequest { node, .. })
+        | ScheduledEvent::Released { node, .. }
+        | ScheduledEvent::FailureDetected { node, .. }
+        | ScheduledEvent::ReactionDeadline { node, .. }
+        | ScheduledEvent::WriteEnds { node, .. }) = happening
+        else {
+            return None;
+        };
+        let node = &self.nodes[*node];
+        node.frozen.and(node.paused_until).map(|until| (until + MS).min(self.now + SECOND))
+    }
+
+    /// Resumes a stalled heart process. As in the daemon, the core gets the stall first, then the queued inputs, then a
+    /// tick.
+    fn resume(&mut self, index: usize) {
+        self.quiet = false;
+        let now = self.now;
+        self.idle.note_change(now);
+        let node = &mut self.nodes[index];
+        let mut since = node.away_at.unwrap_or(now);
+        node.paused_until = None;
+        if let Some((frozen, told)) = node.frozen {
+            self.thaw(index, frozen, told);
+            // The node's clock did not count the freeze, so any stall begins at its scheduled wake-up.
+            since = self.nodes[index].wake;
+        }
+        let node = &mut self.nodes[index];
+        node.away_at = Some(now);
+        // Measure on the node's clock, as the daemon does. If that runs 1% fast, world time would understate a stall of
+        // 0.3 s by 3 ms, and the peer would be declared dead that much too early.
+        let late = node.clock.shows(now).0.saturating_sub(node.clock.shows(node.wake).0);
+        // The time until the scheduled wake-up counts as running time, since the node would have slept anyway. So does
+        // a delay that is too short to be a stall.
+        if late > STALL_NS {
+            node.paused_ns += node.clock.shows(now).0 - node.clock.shows(since.max(node.wake).min(now)).0;
+        }
+        let waiting = std::mem::take(&mut node.waiting);
+        // Frames that were forged during the stall are only read at this point.
+        let forged = &mut self.oracle.forged_at[index];
+        *forged = if forged.is_some_and(|at| at >= since) { Some(now) } else { *forged };
+        self.trace(|w| format!("{}: heart runs again", w.nodes[index].name));
+        if late > STALL_NS {
+            self.input(index, Input::Stalled { for_ms: late.div_ceil(MS) });
+        }
+        if self.has_lapsed(index) {
+            self.input(index, Input::AddressesExpired);
+        }
+        for one in waiting {
+            match one {
+                QueuedInput::Input(input) => self.input(index, input),
+                QueuedInput::Parcel { at, from, link, parcel } if from != index => {
+                    self.receive((from, index), link, &parcel, at)
+                }
+                QueuedInput::Parcel { .. } => {}
+            }
+        }
+        self.input(index, Input::Tick);
+    }
+
+    /// Has any fault since then been able to make `from` look dead to `to`?
+    pub(crate) fn impaired_since(&mut self, from: usize, to: usize, since: u64) -> bool {
+        if !self.nodes[from].runs() || self.nodes[from].away_at.is_some_and(|at| at >= since) {
+            return true;
+        }
+        if self.lossy_at.is_some_and(|at| at >= since) {
+            return true;
+        }
+        // Noise can corrupt many consecutive heartbeats on a serial link.
+        let noisy = self.conditions.noise > 0 || self.conditions_changed_at >= since;
+        let works = |world: &mut SimWorld, link: usize| {
+            let passes = world.passes(from, to, link) && !(noisy && world.links[link].1 != SimLinkKind::Lan);
+            passes && world.shares_key(from, to) && world.wire(from, to, link).cut_at.is_none_or(|at| at < since)
+        };
+        let working = (0..self.links.len()).filter(|link| works(self, *link)).count();
+        // The last working link may lose a few beats in a row, even at a low rate of loss.
+        working == 0 || working == 1 && (self.conditions.lost() > 0 || self.conditions_changed_at >= since)
+    }
+
+    /// Did the node lack carrier on all links at some moment in the last deadtime? A serial link reports no carrier.
+    fn is_isolated(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        let lately = self.now.saturating_sub(nanos(node.settings.timing.deadtime()) / 100 * 97);
+        let shown = self.links.iter().all(|(_, medium)| *medium == SimLinkKind::Lan);
+        node.pulled.iter().all(|causes| *causes > 0) || shown && node.unplugged_at.is_some_and(|at| at >= lately)
+    }
+
+    /// Has the node run for less than deadtime? It can then know a silent peer only from replays.
+    fn is_young(&self, index: usize) -> bool {
+        let node = &self.nodes[index];
+        let age = node.own_time(self.now).saturating_sub(node.clock.shows(node.booted_at).0);
+        age < nanos(node.settings.timing.deadtime()) / 100 * 97
+    }
+
+    /// Checks that a node may start a group.
+    pub(crate) fn check_start(&mut self, index: usize, group: usize) {
+        if self.nodes[index].legacy {
+            return;
+        }
+        let own = self.nodes[index].own_time(self.now);
+        let others: Vec<usize> =
+            (0..self.nodes.len()).filter(|i| *i != index && self.nodes[*i].resources[group].holds).collect();
+        // Restoring parts that were removed by hand is no takeover.
+        let had_it = self.nodes[index].resources[group].holds || self.nodes[index].resources[group].taken_away;
+        if !had_it {
+            self.check_led_start(index, group);
+        }
+        for other in others {
+            if self.is_vouched_for(index, other, group) {
+                continue;
+            }
+            let since = self.oracle.last_heard(index, other).unwrap_or(self.nodes[index].booted_at);
+            // A node without any carrier must assume that it is the one that is cut off.
+            let isolated = self.is_isolated(index);
+            let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
+            // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
+            // cut.
+            let heard_own = self.oracle.last_heard_own(index, other);
+            let none = |pulse| matches!(pulse, HostCheckResult::None { .. });
+            let in_vain = self.oracle.watches[index].host_probes_since(other, heard_own).any(none)
+                && self.impaired_since(index, other, since);
+            let explained = !isolated && !young && (in_vain || self.impaired_since(other, index, since));
+            // A node cannot know that it was frozen until it receives a message sent after the freeze.
+            let said = self.oracle.last_heard_said(index, other).map_or(since, |said| said.min(since));
+            if self.nodes[index].thawed_at.is_some_and(|at| at >= said) {
+                continue;
+            }
+            let names = (self.nodes[index].name.clone(), self.nodes[other].name.clone());
+            let id = self.nodes[index].settings.groups[group].id;
+            let least = self.least_silence(index, other);
+            self.oracle.started(index, other, id, had_it, explained, (own, least), self.now, &names);
+            if !had_it {
+                self.check_vote(index, other, group);
+                self.check_left(index, other, group);
+                self.check_arp_probe(index, other, group);
+            }
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! Passes inputs to the cores and carries out their outputs.
+
+use crate::actions::PendingWrite;
+use crate::actions::witness::SimStoreOperation;
+use crate::node::QueuedInput;
+use crate::node::logic::NodeLogic;
+use crate::world::SimWorld;
+use systole_core::{Event, Input, NetworkRequest, Output};
+
+/// More outputs than this for one input indicate an endless loop.
+const OUTPUTS_MAX: usize = 10_000;
+
+/// Is the event only about single heartbeats, links or the start of the hands process?
+fn is_routine(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::LinkUp { .. }
+            | Event::LinkDead { .. }
+            | Event::LateBeat { .. }
+            | Event::MediumOpen { .. }
+            | Event::PacketsLost { .. }
+            | Event::PacketsComplete { .. }
+            | Event::HandsUp
+            | Event::Carrier { .. }
+    )
+}
+
+impl SimWorld {
+    /// Passes an input to a core, or queues it while the heart process is stalled.
+    pub(crate) fn input(&mut self, index: usize, input: Input) {
+        self.idle.note_input(&input, self.now);
+        let node = &mut self.nodes[index];
+        if node.paused_until.is_some() {
+            node.waiting.push(QueuedInput::Input(input));
+            return;
+        }
+        self.note_work(index, &input);
+        let node = &mut self.nodes[index];
+        let Some(core) = node.core.as_mut() else { return };
+        if let Some(tape) = &mut self.tape {
+            tape.record_input(index, node.clock.shows(self.now), &input);
+        }
+        core.handle(node.clock.shows(self.now), input);
+        self.note_maintenance(index);
+        self.drain(index);
+    }
+
+    /// Carries out the outputs of a core until it sleeps.
+    pub(crate) fn drain(&mut self, index: usize) {
+        for _ in 0..OUTPUTS_MAX {
+            let node = &mut self.nodes[index];
+            let Some(core) = node.core.as_mut() else { return };
+            let output = core.poll();
+            if let Some(tape) = &mut self.tape {
+                tape.record_output(index, core, &output);
+            }
+            match output {
+                Output::SleepUntil(at) => {
+                    // Convert the wake-up time only if it has changed, which it does not for a duplicate frame.
+                    if (node.named.0, node.named.1) != (at, node.clock.stood) {
+                        node.named = (at, node.clock.stood, node.clock.reaches(at));
+                    }
+                    node.wake = node.named.2;
+                    return;
+                }
+                output => self.carry_out(index, output),
+            }
+        }
+        self.oracle.endless_loop(self.now, &self.nodes[index].name);
+    }
+
+    fn carry_out(&mut self, index: usize, output: Output) {
+        self.note(index, &output);
+        if self.idle.enabled {
+            self.idle.note_output(&output, self.last_sent[index].as_ref(), self.now);
+        }
+        self.quiet &= matches!(output, Output::Send(_));
+        match output {
+            Output::Send(message) => {
+                let newest = self.nodes[index].core.as_ref().and_then(NodeLogic::newest_beat);
+                self.renew_addresses(index, &message);
+                if !self.rehearses {
+                    self.oracle.said(index, &message, newest, self.now);
+                    self.check_claims(index, &message);
+                }
+                self.send(index, &message);
+                self.send_to_witness(index, &message);
+            }
+            Output::Run(job) => self.begin_job(index, job),
+            Output::Question(NetworkRequest::Probe { group, span_ms }) => self.begin_probe(index, group, span_ms),
+            Output::Question(NetworkRequest::CheckHost { node, span_ms }) => {
+                self.begin_examination(index, &node, span_ms)
+            }
+            Output::Question(NetworkRequest::LookOutside { interfaces }) => {
+                self.begin_neighbour_probes(index, interfaces)
+            }
+            Output::Question(NetworkRequest::HostProbe { node, links }) => self.begin_host_probe(index, &node, &links),
+            Output::Question(NetworkRequest::Store { create }) => {
+                self.request_store(index, SimStoreOperation::Row(create))
+            }
+            Output::Question(NetworkRequest::Challenge { step }) => {
+                self.request_store(index, SimStoreOperation::Challenge(step))
+            }
+            Output::Question(NetworkRequest::Grant { copy, number }) => {
+                self.request_store(index, SimStoreOperation::Right(copy, number))
+            }
+            Output::Question(NetworkRequest::Fence { node, shoot }) => self.request_fence(index, &node, shoot),
+            Output::Steer { group, steer } => self.steer(index, group, steer),
+            Output::PersistGrants { records } => self.begin_write(index, PendingWrite::Rights(records)),
+            Output::Withhold { groups } => self.withhold(index, &groups),
+            Output::PersistRule { agreed } => self.begin_write(index, PendingWrite::Rule(agreed)),
+            Output::Report(Event::AssertionFailed { rule, what }) => {
+                self.oracle.asserted(rule, self.now, (index, &self.nodes[index].name), &what);
+            }
+            Output::Report(event) => {
+                self.trace_line(is_routine(&event), |w| format!("{}: {event:?}", w.nodes[index].name));
+                self.check_event(index, &event);
+            }
+            Output::Answer { id, answer } => self.check_answer(index, id, &answer),
+            Output::SleepUntil(_) => {}
+            Output::PersistGaps { observed, .. } => {
+                let known = &mut self.oracle.watches[index].probe_gap_ms;
+                *known = observed.probe_gap_ms.max(*known);
+            }
+            Output::PersistMaintenance { pause } => self.persist_maintenance(index, pause),
+            Output::PersistGeneration { generation } => self.begin_write(index, PendingWrite::Own(generation)),
+            Output::PersistPeer { node, generation, sequence, unstopped } => {
+                self.begin_write(index, PendingWrite::Peer(node, (generation, sequence, unstopped)));
+            }
+            Output::Exit => self.leaves(index),
+            Output::Restart { since, lifetime_s } => self.restarts(index, since, lifetime_s),
+        }
+    }
+}

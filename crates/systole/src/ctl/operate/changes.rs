@@ -1,0 +1,94 @@
+//! Predicts which resources a daemon restart will start and stop, by comparing the running haresources with the one on
+//! disk.
+
+use crate::hands::executor::reload;
+use crate::machine::host_facts;
+use crate::paths::Paths;
+use crate::state::accepted;
+use systole_config::{Resource, ResourceChanges, ResourceGroup, Severity};
+
+/// The changes that the next daemon will apply when it starts.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RestartChanges {
+    /// One message for each resource that will be started or stopped.
+    pub lines: Vec<String>,
+    /// The current keys of the groups in which a running service will be restarted.
+    pub interrupts: Vec<String>,
+}
+
+/// Returns the changes that a restart would apply.
+///
+/// # Errors
+/// Fails if the configuration on disk has errors.
+pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
+    let (sources, around) = host_facts::gather(paths);
+    let reading = systole_config::read(&sources, &around);
+    let denied = around.my_uid != 0;
+    match reading.configuration {
+        Some(configuration) => Ok(between(reload::read(&paths.run_dir).as_deref(), &configuration.groups)),
+        None if denied => {
+            let why = "cannot list the changes, because only root can read authkeys; run this with sudo";
+            Ok(RestartChanges { lines: vec![why.to_owned()], interrupts: Vec::new() })
+        }
+        None => {
+            let first = reading.diagnostics.into_iter().find(|found| found.severity == Severity::Error);
+            let first = first.map_or_else(String::new, |found| format!(" ({})", found.message));
+            Err(anyhow::anyhow!(
+                "refused: the configuration has errors{first}; see systole check. The daemon keeps running with \
+                 the last valid configuration, which is saved in {}",
+                accepted::directory(&paths.state_dir).display()
+            ))
+        }
+    }
+}
+
+/// Compares two versions of haresources. `before` is `None` if the running version is unknown.
+fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
+    let (mut said, mut interrupts, known) = (Vec::new(), Vec::new(), before.is_some());
+    let before = before.unwrap_or_default();
+    let (labels, old_labels) = (systole_config::labels(after), systole_config::labels(before));
+    for group in after {
+        let key = &labels[&group.key];
+        let Some(earlier) = group.earlier(before) else {
+            if known {
+                said.push(format!("{key}: the group is new and will be started"));
+            }
+            continue;
+        };
+        let changes = ResourceChanges::between(&earlier.resources, &group.resources);
+        for ended in &changes.ended {
+            let word = &ended.resource.word;
+            interrupts.extend(ended.restart_cause.is_some().then(|| earlier.key.clone()));
+            said.push(match &ended.restart_cause {
+                None => {
+                    let stays = stays_for(&ended.resource, after, group);
+                    format!("{key}: {word} was removed from the group and will be stopped{stays}")
+                }
+                Some(cause) => format!(
+                    "{key}: {word} will be restarted, because {cause}, which precedes it in the group, has changed"
+                ),
+            });
+        }
+        said.extend(changes.new.iter().map(|new| format!("{key}: {} is new and will be started", new.word)));
+    }
+    let dropped = reload::dropped(before, after);
+    said.extend(dropped.iter().map(|old| {
+        let stays: String = old.resources.iter().map(|resource| stays_for(resource, after, old)).collect();
+        format!("{}: the group was removed and will be stopped if it runs here{stays}", old_labels[&old.key])
+    }));
+    RestartChanges { lines: said, interrupts }
+}
+
+/// Returns a note if another group shares the service, because only the last group on the node stops it.
+fn stays_for(resource: &Resource, after: &[ResourceGroup], but: &ResourceGroup) -> String {
+    if !resource.is_shareable() || resource.address().is_some() {
+        return String::new();
+    }
+    let identity = resource.identity();
+    let has =
+        |group: &&ResourceGroup| group.id != but.id && group.resources.iter().any(|other| other.identity() == identity);
+    let other = identity.is_some().then(|| after.iter().find(has)).flatten();
+    other.map_or_else(String::new, |other| {
+        format!("; {} keeps running as part of {}", resource.word, systole_config::labels(after)[&other.key])
+    })
+}

@@ -1,0 +1,174 @@
+//! The daemon's status response, its problems, and its JSON form.
+
+use crate::protocol::decision::GroupDecisions;
+use crate::protocol::level::LevelDetail;
+use crate::protocol::{
+    AddressConflict, ControlReply, ControlResponse, FenceDeviceStatus, Finding, LostRoute, NodeFindings,
+    ProtectionLevel, ServiceFinding, ServiceState,
+};
+use crate::text::clean;
+use crate::verdict;
+use crate::verdict::findings::all_problems;
+use crate::verdict::{StatusProblem, worst};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use systole_config::KeySummary;
+use systole_core::{ClusterResponse, ClusterStatus};
+
+/// The status of the heart process, together with the data that the hands process adds.
+#[derive(Debug, Clone)]
+pub struct StatusReport {
+    pub status: Box<ClusterStatus>,
+    pub age_ms: u64,
+    pub protection: Option<KeySummary>,
+    pub found: NodeFindings,
+    pub fences: Vec<FenceDeviceStatus>,
+    /// The latest decisions, if they were requested.
+    pub decisions: Vec<GroupDecisions>,
+    pub level: Option<ProtectionLevel>,
+    /// The reason why the daemon could not derive a protection level.
+    pub no_level: Option<String>,
+    /// Maps each name, address or service that identifies a group to the group's key.
+    pub group_aliases: BTreeMap<String, String>,
+    /// The configured name of each group, by key.
+    pub names: BTreeMap<String, String>,
+    /// The services of each group, by key.
+    pub services: BTreeMap<String, Vec<String>>,
+    /// The daemon's version. The earliest releases do not report it.
+    pub version: Option<String>,
+}
+
+impl StatusReport {
+    /// Extracts the status from a response.
+    ///
+    /// # Errors
+    /// Returns the reply if it is not a status.
+    pub fn of(told: ControlResponse) -> Result<StatusReport, ControlReply> {
+        let ControlResponse {
+            reply,
+            protection,
+            found,
+            fences,
+            decisions,
+            level,
+            no_level,
+            group_aliases: called,
+            names,
+            services,
+            version,
+            ..
+        } = told;
+        match reply {
+            ControlReply { age_ms, answer: ClusterResponse::Status(status) } => {
+                let decisions = decisions.unwrap_or_default();
+                Ok(StatusReport {
+                    status,
+                    age_ms,
+                    protection,
+                    found,
+                    fences,
+                    decisions,
+                    level,
+                    no_level,
+                    group_aliases: called,
+                    names,
+                    services,
+                    version,
+                })
+            }
+            other => Err(other),
+        }
+    }
+
+    /// Returns all problems, worst first.
+    pub fn problems(&self) -> Vec<StatusProblem> {
+        let mut all = all_problems(&self.status, self.age_ms, &self.found);
+        all.extend(self.outdated());
+        all
+    }
+
+    /// Returns a remark if the daemon has not been restarted since an upgrade, which is left to the operator.
+    fn outdated(&self) -> Option<StatusProblem> {
+        let runs = match self.version.as_deref() {
+            Some(version) if version == crate::VERSION => return None,
+            Some(version) => format!("version {}", clean(version, 100)),
+            None => "an earlier version".to_owned(),
+        };
+        let text = format!(
+            "{runs} of systoled still runs here, but {} is installed; to finish the upgrade, run: systole restart",
+            crate::VERSION
+        );
+        Some(StatusProblem::new(0, text))
+    }
+
+    /// Returns the JSON form. Keys may be added, but never changed or removed.
+    pub fn object<'a>(&'a self, troubles: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
+        let (exit, found) = (worst(troubles), self.found.by_kind());
+        StatusJson {
+            verdict: verdict::json_verdict(exit),
+            exit,
+            age_ms: self.age_ms,
+            troubles: troubles.iter().map(|t| t.text.as_str()).collect(),
+            protection: self.protection.as_ref().map(|keys| ProtectionJson { keys, open: keys.crc_warning() }),
+            address_conflicts: found.address_conflicts,
+            lost_routes: found.routes,
+            findings: found.findings,
+            fences: &self.fences,
+            not_watched: self.not_watched().map(|service| service.service.as_str()).collect(),
+            level: level.map(LevelDetail::in_force),
+            level_detail: level,
+            version: self.version.as_deref(),
+            status: &self.status,
+        }
+    }
+
+    /// Returns the services that are not monitored.
+    pub fn not_watched(&self) -> impl Iterator<Item = &ServiceFinding> {
+        self.found
+            .findings
+            .iter()
+            .filter_map(Finding::service)
+            .filter(|service| service.state == ServiceState::NotWatched)
+    }
+
+    pub(super) fn json(&self, troubles: &[StatusProblem], level: Option<&LevelDetail>) -> String {
+        serde_json::to_string_pretty(&self.object(troubles, level)).unwrap_or_default() + "\n"
+    }
+}
+
+#[derive(Debug, Serialize)]
+struct ProtectionJson<'a> {
+    #[serde(flatten)]
+    keys: &'a KeySummary,
+    /// The security warning and its fix, or null if the keys are secure.
+    open: Option<String>,
+}
+
+/// The output of `systole status --json`.
+#[derive(Debug, Serialize)]
+pub struct StatusJson<'a> {
+    verdict: &'static str,
+    exit: u8,
+    age_ms: u64,
+    troubles: Vec<&'a str>,
+    protection: Option<ProtectionJson<'a>>,
+    /// Other machines that answer for addresses of this node, or for all addresses.
+    #[serde(rename = "rivals")]
+    address_conflicts: Vec<AddressConflict>,
+    /// Routes that have disappeared from this node.
+    lost_routes: Vec<LostRoute>,
+    /// All other findings on this node.
+    findings: Vec<Finding>,
+    /// The fence devices for the peers.
+    fences: &'a [FenceDeviceStatus],
+    /// Services that are not monitored.
+    not_watched: Vec<&'a str>,
+    /// The current protection level, taking faults into account, or null if it is unknown.
+    level: Option<u8>,
+    /// The configured level, what the next level requires, and the effect of current faults.
+    level_detail: Option<&'a LevelDetail>,
+    /// The daemon's version, or null for the earliest releases.
+    version: Option<&'a str>,
+    #[serde(flatten)]
+    status: &'a ClusterStatus,
+}

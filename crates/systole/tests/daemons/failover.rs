@@ -1,0 +1,12 @@
+//! Failure detection and failover.
+
+mod cables;
+mod closed_port;
+mod cluster;
+mod continuity;
+mod detection;
+pub(crate) mod filtered_heartbeats;
+mod host_probe;
+mod peers;
+mod ping_nodes;
+mod switch;

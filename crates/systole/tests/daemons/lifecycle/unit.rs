@@ -1,0 +1,313 @@
+//! The packaged unit under a real systemd: invalid configuration, start, crash, restart and stop.
+#[path = "../../../src/hands/agent/systemd/tests/throwaway.rs"]
+pub mod throwaway;
+
+use std::path::Path;
+use std::process::Output;
+use throwaway::Throwaway;
+
+pub const HA_CF: &str = "keepalive 200ms\nwarntime 1\ndeadtime 2\ninitdead 4\nudpport 694\nbcast eth0\nauto_failback on\n\
+                     logfile /var/log/ha-log\nnode throwaway other\n";
+
+pub const AUTHKEYS: &str = "auth 1\n1 sha1 a-secret-of-the-test\n";
+
+/// Drops the default dependencies. The stop timeout is below Systole's own 60 s, so a stop that waits for that fails.
+const DROP_IN: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardError=append:/run/said\nTimeoutStopSec=40\n";
+
+/// What the resources of the tests run.
+const MANAGED: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nExecStart=/bin/sleep infinity\n";
+
+pub fn boot() -> Throwaway {
+    boot_with(HA_CF, "throwaway systemd:haproxy.service\n")
+}
+
+pub fn boot_with(ha_cf: &str, haresources: &str) -> Throwaway {
+    boot_beside(ha_cf, haresources, &[])
+}
+
+/// Boots with further files.
+pub fn boot_beside(ha_cf: &str, haresources: &str, others: &[(&str, &str)]) -> Throwaway {
+    let files = [("/etc/ha.d/ha.cf", ha_cf), ("/etc/ha.d/haresources", haresources), ("/etc/ha.d/authkeys", AUTHKEYS)];
+    let systemd = boot_without_files(&[&files[..], others].concat());
+    good(&systemd, "chmod 644 /etc/ha.d/authkeys");
+    systemd
+}
+
+/// The unit, and a service to be managed.
+pub fn boot_without_files(others: &[(&str, &str)]) -> Throwaway {
+    let files = [
+        ("/etc/systemd/system/systoled.service", include_str!("../../../../../packaging/systoled.service")),
+        ("/etc/systemd/system/systoled.service.d/test.conf", DROP_IN),
+        ("/etc/systemd/system/network-online.target", "[Unit]\nDefaultDependencies=no\n"),
+        ("/etc/systemd/system/haproxy.service", MANAGED),
+    ];
+    let program = Path::new(env!("CARGO_BIN_EXE_systole"));
+    let systemd = Throwaway::boot(
+        &[&files[..], others].concat(),
+        &[("/usr/sbin/systoled", program), ("/usr/bin/systole", program)],
+    );
+    for line in [
+        "ip link set lo up",
+        "ip link add eth0 type veth peer name eth1",
+        "ip addr add 192.168.1.1/24 brd + dev eth0",
+        "ip link set eth0 up",
+        "ip link set eth1 up",
+    ] {
+        good(&systemd, line);
+    }
+    systemd
+}
+
+pub fn run(systemd: &Throwaway, line: &str) -> Output {
+    systemd.run(&line.split_whitespace().collect::<Vec<_>>())
+}
+
+pub fn good(systemd: &Throwaway, line: &str) {
+    let ended = run(systemd, line);
+    assert!(ended.status.success(), "{line}: {ended:?}\n{}", said(systemd));
+}
+
+/// Returns the daemon's stderr followed by its log file.
+pub fn said(systemd: &Throwaway) -> String {
+    let text = |path: &str| std::fs::read_to_string(systemd.path(path)).unwrap_or_default();
+    format!("{}{}", text("/run/said"), text("/var/log/ha-log"))
+}
+
+pub fn property(systemd: &Throwaway, unit: &str, name: &str) -> String {
+    let ended = run(systemd, &format!("systemctl show {unit} --value --property {name}"));
+    String::from_utf8(ended.stdout).unwrap().trim().to_owned()
+}
+
+/// Waits until a property has a value.
+pub fn becomes(systemd: &Throwaway, unit: &str, name: &str, value: &str) {
+    let seen = throwaway::soon(|| property(systemd, unit, name) == value);
+    let now = property(systemd, unit, name);
+    assert!(seen, "{name} of {unit} never became {value:?}; now it is {now:?}\n{}", said(systemd));
+}
+
+#[test]
+fn the_node_lives_and_ends_as_its_unit_says() {
+    let systemd = boot();
+    let unit = |name: &str| property(&systemd, "systoled", name);
+
+    let refused = run(&systemd, "systemctl start systoled");
+    assert!(!refused.status.success(), "{}", said(&systemd));
+    assert!(said(&systemd).contains("authkeys"), "{}", said(&systemd));
+    assert_eq!((unit("ActiveState").as_str(), unit("ExecMainStatus").as_str()), ("failed", "6"), "{}", said(&systemd));
+    assert_eq!(unit("NRestarts"), "0");
+
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "systemctl start systoled");
+    assert_eq!(unit("ActiveState"), "active");
+    becomes(&systemd, "haproxy", "ActiveState", "active");
+
+    let first = (unit("MainPID"), property(&systemd, "haproxy", "InvocationID"));
+    good(&systemd, &format!("kill -KILL {}", first.0));
+    becomes(&systemd, "systoled", "NRestarts", "1");
+    becomes(&systemd, "systoled", "ActiveState", "active");
+    becomes(&systemd, "haproxy", "ActiveState", "active");
+    let second = (unit("MainPID"), property(&systemd, "haproxy", "InvocationID"));
+    assert!(first.0 != second.0 && first.1 != second.1, "{first:?} {second:?}\n{}", said(&systemd));
+    assert!(said(&systemd).contains("All resources are stopped."), "{}", said(&systemd));
+
+    // A unit that is stopped from outside counts as failed and is restarted.
+    for (how, why) in [
+        ("systemctl stop haproxy", "was stopped outside Systole"),
+        ("systemctl kill -sKILL haproxy", "exited with result 'signal'"),
+    ] {
+        let before = property(&systemd, "haproxy", "InvocationID");
+        good(&systemd, how);
+        let again = throwaway::soon(|| {
+            let now = property(&systemd, "haproxy", "InvocationID");
+            !now.is_empty() && now != before && property(&systemd, "haproxy", "ActiveState") == "active"
+        });
+        assert!(again && said(&systemd).contains(why), "{how}\n{}", said(&systemd));
+    }
+    becomes(&systemd, "haproxy", "ActiveState", "active");
+
+    good(&systemd, "systemctl stop systoled");
+    assert_eq!((unit("ActiveState").as_str(), unit("Result").as_str()), ("inactive", "success"), "{}", said(&systemd));
+    assert_eq!((unit("SubState").as_str(), unit("ExecMainStatus").as_str()), ("dead", "0"), "{}", said(&systemd));
+    assert_eq!(property(&systemd, "haproxy", "ActiveState"), "inactive");
+}
+
+#[test]
+fn a_planned_restart_is_finished_by_the_unit_and_leaves_the_service_alone() {
+    let ha_cf = HA_CF.replace("deadtime 2\ninitdead 4", "deadtime 8\ninitdead 8");
+    let systemd = boot_with(&ha_cf, "throwaway IPaddr2::192.168.1.50/24/eth0:0 systemd:haproxy.service\n");
+    let unit = |name: &str| property(&systemd, "systoled", name);
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "systemctl start systoled");
+    // Alone it begins after initdead.
+    becomes(&systemd, "haproxy", "ActiveState", "active");
+
+    let first = property(&systemd, "haproxy", "InvocationID");
+    // The first two commands wait for the new daemon. `systemctl reload` cannot, because systemd starts it.
+    for (times, how) in [(1, "systole restart"), (2, "systole reload"), (3, "systemctl reload systoled")] {
+        let before = unit("MainPID");
+        good(&systemd, how);
+        if how.starts_with("systole") {
+            good(&systemd, "systole why");
+        }
+        becomes(&systemd, "systoled", "NRestarts", &times.to_string());
+        becomes(&systemd, "systoled", "ActiveState", "active");
+        let kept = || said(&systemd).matches("runs on here as it was; nothing was moved.").count();
+        assert!(throwaway::soon(|| kept() == times), "{how}\n{}", said(&systemd));
+        assert!(before != unit("MainPID"), "{how}\n{}", said(&systemd));
+    }
+    assert_eq!(first, property(&systemd, "haproxy", "InvocationID"), "the same service\n{}", said(&systemd));
+    good(&systemd, "systemctl stop systoled");
+    assert_eq!(property(&systemd, "haproxy", "ActiveState"), "inactive");
+}
+
+/// Like Debian's init scripts, this one calls systemctl, which waits for the job.
+const SCRIPT: &str = "#!/bin/sh\ncase $1 in\nstart | stop) exec systemctl $1 haproxy ;;\n\
+                      status) if systemctl -q is-active haproxy; then echo running; else echo stopped; exit 3; fi ;;\nesac\n";
+
+/// A reboot target that only stops the units, so that the test machine stays up.
+const REBOOT: &str = "[Unit]\nDefaultDependencies=no\nRequires=shutdown.target\nAfter=shutdown.target\n";
+const GOES_DOWN: &str = "[Unit]\nConflicts=shutdown.target\nBefore=shutdown.target\n";
+
+#[test]
+fn neither_stop_nor_reboot_waits_for_a_script_that_waits_for_it() {
+    let files = [
+        ("/etc/ha.d/resource.d/proxy", SCRIPT),
+        ("/etc/systemd/system/reboot.target", REBOOT),
+        ("/etc/systemd/system/systoled.service.d/down.conf", GOES_DOWN),
+        ("/etc/systemd/system/haproxy.service.d/down.conf", GOES_DOWN),
+    ];
+    let systemd = boot_beside(HA_CF, "throwaway proxy\n", &files);
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "chmod 755 /etc/ha.d/resource.d/proxy");
+    // The first is what an administrator types, the second what systemd does when the machine goes down.
+    for how in ["systemctl stop systoled", "systemctl start --job-mode=replace-irreversibly reboot.target"] {
+        good(&systemd, "systemctl start systoled");
+        becomes(&systemd, "haproxy", "ActiveState", "active");
+        let released = said(&systemd).matches("All HA resources relinquished.").count();
+        good(&systemd, how);
+        let text = said(&systemd);
+        assert_eq!(text.matches("All HA resources relinquished.").count(), released + 1, "{how}\n{text}");
+        assert!(!text.contains("The heart process exited unexpectedly"), "{how}\n{text}");
+    }
+}
+
+/// The other node, with a network of its own, and services that a shutdown stops as it stops ours.
+const OTHER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nStandardOutput=append:/run/other\nKillMode=process\n\
+    ExecStart=/usr/bin/unshare --net --uts /bin/sh -c 'hostname other; until ip link show eth0; do sleep 0.05; done; \
+    ip link set lo up; ip addr add 192.168.1.2/24 brd + dev eth0; ip link set eth0 up; \
+    chmod 600 /etc/other/authkeys; \
+    exec systoled --config-dir /etc/other --state-dir /var/lib/other --run-dir /run/other.d'\n";
+const LOGIND: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nBusName=org.freedesktop.login1\n\
+                      ExecStart=/lib/systemd/systemd-logind\n";
+
+#[test]
+fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
+    let (ha_cf, haresources) = (HA_CF.replace("logfile /var/log/ha-log\n", ""), "throwaway IPaddr2::192.168.1.50/24\n");
+    let files = [
+        ("/etc/other/ha.cf", ha_cf.as_str()),
+        ("/etc/other/haresources", haresources),
+        ("/etc/other/authkeys", AUTHKEYS),
+        ("/etc/systemd/system/other.service", OTHER),
+        ("/etc/systemd/system/systemd-logind.service", LOGIND),
+        ("/etc/systemd/system/reboot.target", REBOOT),
+        ("/etc/systemd/system/systoled.service.d/down.conf", GOES_DOWN),
+    ];
+    let systemd = boot_beside(HA_CF, haresources, &files);
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "systemctl start systemd-logind other");
+    let other = property(&systemd, "other", "MainPID");
+    let network = |pid: &str| run(&systemd, &format!("readlink /proc/{pid}/ns/net")).stdout;
+    assert!(throwaway::soon(|| network(&other) != network("1")), "the other node has no network of its own");
+    good(&systemd, &format!("ip link set eth1 netns {other} name eth0"));
+    good(&systemd, "systemctl start systoled");
+    let has = |node: &str, text: &str| std::fs::read_to_string(systemd.path(node)).unwrap_or_default().contains(text);
+    let log = "/var/log/ha-log";
+    let both =
+        || format!("{}\n--- other\n{}", said(&systemd), std::fs::read_to_string(systemd.path("/run/other")).unwrap());
+    assert!(throwaway::soon(|| has(log, "Local Resource acquisition completed")), "{}", both());
+    let is_active = |log: &str, node: &str| has(log, &format!("Status update for node {node}: status active"));
+    assert!(throwaway::soon(|| is_active(log, "other") && is_active("/run/other", "throwaway")), "{}", both());
+    let inhibits = || {
+        let list = run(&systemd, "systemd-inhibit --list --no-legend");
+        String::from_utf8_lossy(&list.stdout).contains("Systole")
+    };
+    assert!(throwaway::soon(inhibits), "logind does not know of us");
+
+    good(&systemd, "systemctl reboot");
+    becomes(&systemd, "systoled", "ActiveState", "inactive");
+    let text = said(&systemd);
+    let at = |words: &str| text.find(words).unwrap_or_else(|| panic!("never said: {words}\n{}", both()));
+    assert!(at("Request from logind") < at("Nothing of resource group"), "{text}");
+    assert!(at("Nothing of resource group") < at("Heartbeat shutdown in progress"), "{text}");
+    assert!(!text.contains("(this node is shutting down"), "{text}");
+    assert!(throwaway::soon(|| has("/run/other", "Acquiring resource group")), "{}", both());
+}
+
+/// Reads the named pipe that replaces the watchdog device, and logs what is written to it.
+const READER: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=exec\nStandardOutput=append:/run/fed\n\
+                      ExecStart=/bin/sh -c 'exec cat <>/run/watchdog'\n";
+
+#[test]
+fn the_watchdog_is_fed_while_heart_lives_and_closed_when_it_ends_well() {
+    let ha_cf = format!("{HA_CF}watchdog /run/watchdog\n");
+    let files = [("/etc/systemd/system/reader.service", READER)];
+    let systemd = boot_beside(&ha_cf, "throwaway systemd:haproxy.service\n", &files);
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "mkfifo /run/watchdog");
+    good(&systemd, "systemctl start reader");
+    good(&systemd, "systemctl start systoled");
+    let fed = || std::fs::read(systemd.path("/run/fed")).unwrap_or_default();
+    assert!(throwaway::soon(|| fed().len() >= 2), "{}", said(&systemd));
+
+    // A killed daemon leaves the watchdog armed, and its successor feeds it in time.
+    good(&systemd, &format!("kill -KILL {}", property(&systemd, "systoled", "MainPID")));
+    becomes(&systemd, "systoled", "NRestarts", "1");
+    let before = fed().len();
+    assert!(throwaway::soon(|| fed().len() >= before + 2), "{}", said(&systemd));
+    assert!(!fed().contains(&b'V'), "{:?}", fed());
+
+    good(&systemd, "systemctl stop systoled");
+    assert!(throwaway::soon(|| fed().last() == Some(&b'V')), "{:?}\n{}", fed(), said(&systemd));
+}
+
+#[test]
+fn the_page_is_served_where_ha_cf_says_and_by_nobody_with_rights() {
+    systole_lab::require_program("curl");
+    let files = [
+        ("/etc/systemd/system/systole-web.service", include_str!("../../../../../packaging/systole-web.service")),
+        ("/etc/systemd/system/systole-web.service.d/test.conf", "[Unit]\nDefaultDependencies=no\n"),
+    ];
+    let word = "0123456789abcdef";
+    // The group must not start: a node that runs a group without an address refuses to reload.
+    let ha_cf = HA_CF.replace("initdead 4", "initdead 600");
+    let systemd = boot_beside(&format!("{ha_cf}#@ web 6941\n"), "throwaway systemd:haproxy.service\n", &files);
+    let page = |port: &str, more: &str| {
+        let line = format!("curl -sS -m 5 -o /dev/null -w %{{http_code}} {more} http://192.168.1.1:{port}/status.json");
+        String::from_utf8(run(&systemd, &line.replace("192.168.1.1:6941", "127.0.0.1:6941")).stdout).unwrap()
+    };
+    let write = |text: &str| std::fs::write(systemd.path("/etc/ha.d/ha.cf"), format!("{ha_cf}{text}")).unwrap();
+    good(&systemd, "groupadd --system --force haclient");
+    good(&systemd, "chmod 600 /etc/ha.d/authkeys");
+    good(&systemd, "systemctl start systoled");
+    assert!(throwaway::soon(|| page("6941", "") == "200"), "{}", said(&systemd));
+    let user = run(&systemd, &format!("stat -c %u /proc/{}", property(&systemd, "systole-web", "MainPID"))).stdout;
+    assert_ne!(String::from_utf8(user).unwrap().trim().parse::<u32>().unwrap(), 0);
+
+    // Both nodes have the same file, so one of the two addresses is never here.
+    write("#@ web 192.168.1.1:6942 192.168.1.2:6942\n");
+    good(&systemd, "systole reload");
+    assert!(
+        throwaway::soon(|| said(&systemd).contains("access from other hosts requires a token")),
+        "{}",
+        said(&systemd)
+    );
+    std::fs::write(systemd.path("/etc/ha.d/webtoken"), format!("{word}\n")).unwrap();
+    good(&systemd, "chmod 600 /etc/ha.d/webtoken");
+    good(&systemd, "systole reload");
+    assert!(throwaway::soon(|| page("6942", &format!("--oauth2-bearer {word}")) == "200"), "{}", said(&systemd));
+    assert_eq!((page("6942", "").as_str(), page("6941", "").as_str()), ("403", "000"));
+
+    write("");
+    good(&systemd, "systole reload");
+    becomes(&systemd, "systole-web", "ActiveState", "inactive");
+}

@@ -1,0 +1,146 @@
+//! Notifications from a real pair: each event is reported once, by one node, with its impact first.
+use crate::commands::terminal::says;
+use crate::pair::{HARESOURCES, MEDIA, TestNode, TestPair, pair_over, signal};
+use rustix::process::Signal;
+use std::time::Duration;
+use systole_lab::StatusJson;
+
+/// A script that appends each notification and a separator line to a file.
+const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notices\n";
+
+/// How long a node waits for its peer to send a notification that both could send.
+const HEAD_START: Duration = Duration::from_secs(4);
+
+/// Installs the script that collects notifications, and shortens their delays. hands/notices/tests.rs has the real ones in virtual time.
+pub fn collect_notifications(pair: &mut TestPair) {
+    pair.write("rc.d/notice", SCRIPT, 0o755);
+    pair.set_timer("notification-head-start", HEAD_START);
+    pair.set_timer("notification-after-start", Duration::ZERO);
+    pair.set_timer("notification-after-failure", Duration::from_secs(3));
+    pair.set_timer("notification-outage-poll", Duration::from_millis(200));
+    pair.set_timer("notification-recovered", Duration::from_secs(1));
+}
+
+pub fn notifications(member: &TestNode) -> Vec<String> {
+    let text = std::fs::read_to_string(member.node.disk("/var").join("notices")).unwrap_or_default();
+    text.split("===\n").filter(|notice| !notice.is_empty()).map(str::to_owned).collect()
+}
+
+/// Waits until both nodes have inspected the group and nothing moves: before that, maintenance is refused.
+pub fn wait_until_at_rest(pair: &TestPair) {
+    pair.wait("both nodes at rest", |pair| {
+        let at_rest = |status: StatusJson| status.hands && status.is_settled() && status.group().fitness == "fit";
+        Ok(pair.both().map(TestNode::status).into_iter().all(at_rest))
+    });
+}
+
+/// The first lines of all notices, those of alpha first.
+fn titles(pair: &TestPair) -> Vec<String> {
+    let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
+    all.iter().map(|notice| notice.lines().next().unwrap().to_owned()).collect()
+}
+
+/// A pair that runs, with one group that people call shop. The notification of its start is sent and forgotten.
+fn shop(media: &str, failback: &str) -> TestPair {
+    // A preflight check would report a broken Apache in the middle of another story.
+    shop_with_preflight(media, failback, Duration::from_secs(3600))
+}
+
+fn shop_with_preflight(media: &str, failback: &str, interval: Duration) -> TestPair {
+    let mut pair = pair_over(media, failback, &format!("{HARESOURCES}#@ name=shop\n"));
+    collect_notifications(&mut pair);
+    for timer in ["preflight-first", "preflight-period", "preflight-retry"] {
+        pair.set_timer(timer, interval);
+    }
+    pair.up();
+    pair.wait("the notification of the start", |pair| Ok(!notifications(&pair.alpha).is_empty()));
+    std::fs::remove_file(pair.alpha.node.disk("/var/notices")).unwrap();
+    pair
+}
+
+/// Breaks Apache's configuration, which does not affect a running server.
+fn break_apache(member: &TestNode) {
+    let spoilt = member.node.sh("echo NoSuchWord >>/etc/apache2/apache2.conf").unwrap();
+    assert_eq!(spoilt.code(), Some(0), "{}", spoilt.err);
+}
+
+fn repair_apache(member: &TestNode) {
+    member.node.sh("sed -i /NoSuchWord/d /etc/apache2/apache2.conf").unwrap().ok("sed").unwrap();
+}
+
+/// Waits for a notification whose title contains `title`, and returns the last one.
+fn told(pair: &TestPair, title: &str) -> String {
+    let found = |pair: &TestPair| {
+        let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
+        all.into_iter().rev().find(|notice| notice.lines().next().unwrap().contains(title))
+    };
+    pair.wait(title, |pair| Ok(found(pair).is_some()));
+    let notice = found(pair).unwrap();
+    println!("{notice}");
+    notice
+}
+
+#[test]
+fn who_is_woken_reads_first_that_the_shop_is_down() {
+    let mut pair = shop(MEDIA, "off");
+    break_apache(&pair.beta);
+    pair.alpha.power_cut();
+    let notice = told(&pair, "shop is down: alpha is dead, and beta cannot start it");
+    assert!(notice.contains("Invalid command 'NoSuchWord'") && !notice.contains("IPaddr2::"), "{notice}");
+}
+
+#[test]
+fn a_standby_that_could_not_start_the_shop_is_found_by_day() {
+    let pair = shop_with_preflight(MEDIA, "off", Duration::from_secs(1));
+    says(&pair, &pair.beta, "everything is fine");
+    break_apache(&pair.beta);
+    let notice = told(&pair, "beta: apache2 of shop would fail to start on this node in a failover: ");
+    assert!(notice.contains("Invalid command 'NoSuchWord'"), "{notice}");
+    let status = pair.beta.systole(&["status"]);
+    assert!(status.code() == Some(1) && status.out.contains("would fail to start on this node"), "{status:?}");
+    repair_apache(&pair.beta);
+    pair.wait("beta to be well", |pair| Ok(pair.beta.systole(&["status"]).code() == Some(0)));
+    pair.settled("alpha");
+}
+
+#[test]
+fn a_death_during_maintenance_and_a_killed_daemon_are_told_as_what_they_are() {
+    let mut pair = shop(MEDIA, "off");
+    pair.alpha.daemon().signal(Signal::KILL).unwrap();
+    told(&pair, "shop: taken over by beta, as the daemon of alpha died");
+    pair.settled("beta");
+    pair.alpha.start();
+    wait_until_at_rest(&pair);
+    assert_eq!(pair.alpha.systole(&["maintenance", "on", "--why", "a cable"]).code(), Some(0));
+    pair.beta.power_cut();
+    told(&pair, "shop is down: beta is dead, and nothing is started during maintenance");
+}
+
+#[test]
+fn a_shop_that_fails_everywhere_is_one_message_and_another_one_when_it_is_back() {
+    let pair = shop(MEDIA, "off");
+    [&pair.alpha, &pair.beta].into_iter().for_each(break_apache);
+    signal(&pair.alpha.apache(), Signal::KILL);
+    told(&pair, "shop is down: ");
+    // Both nodes try again meanwhile, and the one that left the notification to its peer decides whether to send it too.
+    pair.idle(2 * HEAD_START).unwrap();
+    assert_eq!(titles(&pair).len(), 1, "{:?}", titles(&pair));
+    [&pair.alpha, &pair.beta].into_iter().for_each(repair_apache);
+    told(&pair, "shop runs again on ");
+    assert_eq!(titles(&pair).len(), 2, "{:?}", titles(&pair));
+}
+
+#[test]
+fn after_a_split_people_are_told_how_long_both_had_it() {
+    let pair = shop(&format!("#@ probe off\n{MEDIA}"), "off");
+    pair.cable.cut();
+    pair.alpha.node.silence(true).unwrap();
+    pair.wait("beta in service", |pair| Ok(!pair.beta.apache().is_empty()));
+    told(&pair, "shop: taken over by beta");
+    says(&pair, &pair.beta, "node alpha is dead or unreachable");
+    pair.wait_until_started(&pair.beta);
+    pair.cable.restore();
+    pair.alpha.node.silence(false).unwrap();
+    let notice = told(&pair, "shop ran on both nodes for ");
+    assert!(notice.contains("compare what was written on both"), "{notice}");
+}

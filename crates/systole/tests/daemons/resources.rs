@@ -1,0 +1,10 @@
+//! Starting, monitoring and stopping services.
+
+mod debian;
+mod disks;
+mod follow;
+mod order;
+mod replica;
+pub(crate) mod services;
+mod shared;
+mod warm;

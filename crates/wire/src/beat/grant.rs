@@ -1,0 +1,50 @@
+//! Encodes the write grant state of a replica: `c=COPY/NUMBER/RIGHT/ASKS/COMPLETE`.
+//!
+//! RIGHT is `a` and the index of the node that has the grant. If neither has it, RIGHT names the arbiter: `n` for none,
+//! `f` for a fence device, `s` for a timeout, or `w` and the identity of a witness.
+
+use super::{SplitParts, eight_digits, flag, hex, letter, of_letter, push_digits, push_hex};
+use systole_core::GroupId;
+use systole_core::message::beat::BEAT_VERSION;
+use systole_core::quorum::vote::NodeIndex;
+use systole_core::replica::grant::{GrantAnnouncement, GrantArbiter, GrantRequest, GrantTerm, WriteGrant};
+
+const ASKING: [(GrantRequest, &str); 4] = [
+    (GrantRequest::Nobody, "n"),
+    (GrantRequest::AsStandby, "t"),
+    (GrantRequest::AsPrimary, "w"),
+    (GrantRequest::Arbiter, "a"),
+];
+const RIGHTS: [(WriteGrant, &str); 5] = [
+    (WriteGrant::Of(NodeIndex(0)), "a0"),
+    (WriteGrant::Of(NodeIndex(1)), "a1"),
+    (WriteGrant::Both(GrantArbiter::Nobody), "n"),
+    (WriteGrant::Both(GrantArbiter::Fence), "f"),
+    (WriteGrant::Both(GrantArbiter::Silence), "s"),
+];
+
+pub(super) fn push(out: &mut String, word: &GrantAnnouncement) {
+    out.push_str(" c=");
+    push_digits(out, word.replica.0.into(), 8);
+    out.push('/');
+    push_hex(out, word.term.number);
+    if let WriteGrant::Both(GrantArbiter::Witness(mark)) = word.term.grant {
+        out.push_str("/w");
+        push_digits(out, mark.into(), 8);
+    } else {
+        out.extend(["/", letter(&RIGHTS, word.term.grant)]);
+    }
+    out.extend(["/", letter(&ASKING, word.asks), if word.in_sync { "/1" } else { "/0" }]);
+}
+
+pub(super) fn parse(value: &str, version: u16) -> Option<GrantAnnouncement> {
+    let mut parts = SplitParts { rest: Some(value), mark: b'/' };
+    let (copy, number, right) = (GroupId(eight_digits(parts.next()?)?), hex(parts.next()?)?, parts.next()?);
+    let right = match right.strip_prefix('w') {
+        Some(mark) => WriteGrant::Both(GrantArbiter::Witness(eight_digits(mark)?)),
+        None => of_letter(&RIGHTS, right)?,
+    };
+    let (asks, complete) = (of_letter(&ASKING, parts.next()?)?, flag(parts.next()?)?);
+    let word = GrantAnnouncement { replica: copy, term: GrantTerm { number, grant: right }, asks, in_sync: complete };
+    (version > BEAT_VERSION || parts.next().is_none()).then_some(word)
+}

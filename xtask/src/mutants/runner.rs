@@ -1,0 +1,125 @@
+//! Runs one check against a mutant: scenarios, the core's unit tests, or simulator seeds.
+
+use super::catalogue::MutantCheck;
+use super::inject::VARIABLE;
+use anyhow::{Context, Result, bail, ensure};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// A check that exceeds its time budget by this much is assumed to be in an endless loop.
+const GRACE: Duration = Duration::from_secs(300);
+/// The suffix of a result that the core's guard detected first.
+pub const GUARD: &str = ", by the guard)";
+
+/// The limits of a simulator run.
+#[derive(Debug, Clone, Copy)]
+pub struct MutantBudget {
+    pub seeds: u64,
+    pub seconds: u64,
+    pub jobs: u64,
+}
+
+/// The test executables built from the mutated code.
+#[derive(Debug)]
+pub struct MutantRunner {
+    simulator: PathBuf,
+    scenarios: PathBuf,
+    tests: PathBuf,
+    pub budget: MutantBudget,
+}
+
+impl MutantRunner {
+    /// Builds the executables in the workspace copy. An `optimised` simulator is worth its build time only for long
+    /// runs.
+    ///
+    /// # Errors
+    /// The mutated code does not compile. The error includes cargo's output.
+    pub fn build(copy: &Path, budget: MutantBudget, optimised: bool) -> Result<MutantRunner> {
+        let target = copy.with_file_name("mutants-build");
+        let cargo = |words: &str| {
+            let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+            command.args(words.split(' ')).arg("--locked").current_dir(copy).env("CARGO_TARGET_DIR", &target);
+            let output = command.output().context("cannot run cargo")?;
+            let said = String::from_utf8_lossy(&output.stderr).into_owned();
+            ensure!(output.status.success(), "the mutated code does not build:\n{said}");
+            Ok(said)
+        };
+        let program = |said: String| {
+            let path = said.rsplit_once('(').and_then(|(_, rest)| rest.split(')').next());
+            path.map(PathBuf::from).context("cannot find the test executable in cargo's output")
+        };
+        // This builds the simulator too.
+        let scenarios = program(cargo("test --no-run --package systole-sim --test scenarios")?)?;
+        let tests = program(cargo("test --no-run --package systole-core --lib")?)?;
+        if optimised {
+            cargo("build --profile sim --package systole-sim")?;
+        }
+        let simulator = target.join(if optimised { "sim" } else { "debug" }).join("systole-sim");
+        Ok(MutantRunner { simulator, scenarios, tests, budget })
+    }
+
+    fn command(&self, judge: &MutantCheck) -> Command {
+        let (program, words) = match judge {
+            MutantCheck::Scenarios(_) => (&self.scenarios, "every_scenario --nocapture --quiet".to_owned()),
+            MutantCheck::Tests(word) if word.starts_with("guard") => (&self.tests, word.clone()),
+            MutantCheck::Tests(word) => (&self.tests, format!("--skip guard:: {word}")),
+            MutantCheck::Data(count) => {
+                (&self.simulator, format!("hunt --data --seeds {count} --jobs {}", self.budget.jobs))
+            }
+            MutantCheck::Ready(count) => {
+                (&self.simulator, format!("hunt --ready --seeds {count} --jobs {}", self.budget.jobs))
+            }
+            MutantCheck::Seeds(seeds) => {
+                let (from, count, MutantBudget { jobs, seconds, .. }) =
+                    (seeds.start, seeds.end - seeds.start, self.budget);
+                (&self.simulator, format!("hunt --from {from} --seeds {count} --jobs {jobs} --seconds {seconds}"))
+            }
+        };
+        let mut command = Command::new(program);
+        command.args(words.split_whitespace()).env_remove("SCENARIOS");
+        if let MutantCheck::Scenarios(word) = judge {
+            command.env("SCENARIO", word);
+        }
+        command
+    }
+
+    /// Runs a check with the given mutants enabled, until its first failure. Returns what failed, in the syntax of a
+    /// `judge:` line.
+    ///
+    /// # Errors
+    /// The check cannot be run.
+    pub fn ask(&self, judge: &MutantCheck, awake: &[usize]) -> Result<Option<String>> {
+        let awake: Vec<String> = awake.iter().map(usize::to_string).collect();
+        let log = self.simulator.with_file_name(format!("mutant-{}.log", awake.join("-")));
+        let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
+        let mut command = self.command(judge);
+        command.env(VARIABLE, awake.join(",")).stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
+        let mut child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
+        let end = Instant::now() + Duration::from_secs(self.budget.seconds) + GRACE;
+        let finder = loop {
+            let ended = child.try_wait()?;
+            let said = std::fs::read(&log).unwrap_or_default();
+            match (String::from_utf8_lossy(&said).lines().find_map(finder), ended) {
+                (Some(finder), _) => break Some(finder),
+                (None, Some(status)) if status.success() => break None,
+                (None, Some(status)) if status.code() == Some(101) => break Some("a panic".to_owned()),
+                (None, Some(status)) => bail!("{command:?} ended with {status}"),
+                (None, None) if Instant::now() > end => break Some("a timeout".to_owned()),
+                (None, None) => std::thread::sleep(Duration::from_millis(20)),
+            }
+        };
+        child.kill().and_then(|()| child.wait()).context("cannot stop the test process")?;
+        Ok(finder)
+    }
+}
+
+fn finder(line: &str) -> Option<String> {
+    if let Some(failed) = line.strip_suffix(" ... FAILED") {
+        return Some(failed.replacen("test ", "tests ", 1).replace("cluster::tests::", ""));
+    }
+    let (seed, rest) = line.strip_prefix("seed ")?.split_once(": ")?;
+    let (rule, what) = rest.split_once(" broken ")?;
+    Some(format!("seed {seed} ({rule}{}", if what.contains("the guard of") { GUARD } else { ")" }))
+}

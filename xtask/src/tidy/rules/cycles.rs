@@ -1,0 +1,126 @@
+//! Limits the size of import cycles within a crate. The unit is a component: a module together with its submodules.
+
+#[cfg(test)]
+mod tests;
+
+use super::layers::SUBSYSTEMS;
+use crate::tidy::finding::TidyViolation;
+use crate::tidy::source::RustSource;
+use crate::tidy::tree::SourceTree;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The core has a stricter limit: each file is a component, and only a rule and its types may form a cycle.
+const CORE: &str = "crates/core";
+
+/// Source files by module path.
+type Modules<'a> = BTreeMap<String, &'a RustSource>;
+/// The components that each component imports.
+type ImportGraph = BTreeMap<String, BTreeSet<String>>;
+
+/// Returns the violations of this rule.
+pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
+    let mut crates: BTreeMap<&str, Modules<'_>> = BTreeMap::new();
+    for (file, source) in tree.rust().filter(|(_, source)| source.shipped().next().is_some()) {
+        let Some((name, path)) = file.path.split_once("/src/") else { continue };
+        let module = path.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+        crates.entry(name).or_default().insert(if module == "lib" { String::new() } else { module }, source);
+    }
+    crates.iter().flat_map(|(name, modules)| of_crate(name, modules)).collect()
+}
+
+fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
+    let mut arrows = ImportGraph::new();
+    for module in modules.keys() {
+        arrows
+            .entry(component(name, module))
+            .or_default()
+            .extend(imports(module, modules).map(|other| component(name, &other)));
+    }
+    let reached: BTreeMap<_, _> =
+        arrows.keys().map(|component| (component.as_str(), reached_from(component, &arrows))).collect();
+    let most = match name {
+        CORE => 3,
+        // The simulator's files all extend `World` with methods and state. This limit may only decrease.
+        "crates/sim" => 22,
+        _ => 4,
+    };
+    let mut findings = Vec::new();
+    for (component, reaches) in &reached {
+        let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(component));
+        let circle: Vec<&str> = reaches.iter().copied().filter(back).collect();
+        if circle.len() > most && circle.first() == Some(component) {
+            findings.push(TidyViolation {
+                path: format!("{name}/src/{}.rs", component.replace("::", "/")),
+                line: 1,
+                what: format!("{} modules form an import cycle: {}", circle.len(), circle.join(", ")),
+                why: "none of them can be understood without reading all the others",
+                fix: "move the type that closes the cycle to the module that owns it".to_owned(),
+            });
+        }
+    }
+    findings
+}
+
+/// Returns a module's component. Within the program's subsystems, each submodule is a component.
+fn component(name: &str, module: &str) -> String {
+    let in_wing = module.split("::").next().is_some_and(|first| SUBSYSTEMS.contains(&first));
+    let depth = if name == CORE { usize::MAX } else { 1 + usize::from(in_wing) };
+    module.split("::").take(depth).collect::<Vec<_>>().join("::")
+}
+
+/// Returns the components that one imports, directly or indirectly.
+fn reached_from<'a>(component: &'a str, arrows: &'a ImportGraph) -> BTreeSet<&'a str> {
+    let (mut reached, mut next) = (BTreeSet::new(), vec![component]);
+    while let Some(component) = next.pop() {
+        next.extend(
+            arrows.get(component).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)),
+        );
+    }
+    reached
+}
+
+/// The files that define what a file imports.
+fn imports(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = String> {
+    let uses = named(module, modules).filter(|(shared, _)| !shared);
+    uses.filter_map(|(_, path)| home(path, modules))
+}
+
+/// Returns the crate-relative path of each import in a module, and whether it is re-exported.
+fn named(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = (bool, String)> {
+    let source = modules.get(module);
+    let uses = source.into_iter().flat_map(|source| source.uses.iter().filter(|(line, _)| !source.is_test(*line)));
+    uses.filter_map(move |(line, path)| {
+        let shared = source?.code.get(line - 1)?.trim_start().starts_with("pub");
+        Some((shared, from_root(module, path, modules)?))
+    })
+}
+
+fn from_root(module: &str, path: &str, modules: &Modules<'_>) -> Option<String> {
+    if let Some(path) = path.strip_prefix("crate::") {
+        return Some(path.to_owned());
+    }
+    let (mut module, mut rest) = (module, path.strip_prefix("self::").unwrap_or(path));
+    while let Some(above) = rest.strip_prefix("super::") {
+        (module, rest) = (module.rsplit_once("::").map_or("", |(parent, _)| parent), above);
+    }
+    // An external crate has the same syntax as a child module, so check that the module exists.
+    let first = rest.split("::").next()?;
+    (rest != path || modules.contains_key(&join(module, first))).then(|| join(module, rest))
+}
+
+fn join(module: &str, path: &str) -> String {
+    if module.is_empty() { path.to_owned() } else { format!("{module}::{path}") }
+}
+
+/// Returns the module that defines a path, following re-exports.
+fn home(path: String, modules: &Modules<'_>) -> Option<String> {
+    if modules.contains_key(&path) {
+        return Some(path);
+    }
+    let (module, name) = path.rsplit_once("::")?;
+    let shared = named(module, modules).find(|(shared, path)| *shared && path.ends_with(&format!("::{name}")));
+    match shared {
+        Some((_, path)) => home(path, modules),
+        None => home(module.to_owned(), modules),
+    }
+}
