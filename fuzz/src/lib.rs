@@ -12,15 +12,15 @@ pub mod sealed;
 pub mod serial;
 
 // The systole crate is not a library, so its modules are included by path.
-#[path = "../../crates/systole/src/bridge.rs"]
+#[path = "../../crates/protocol/src/bridge.rs"]
 pub mod bridge;
-#[path = "../../crates/systole/src/protocol/mod.rs"]
+#[path = "../../crates/protocol/src/lib.rs"]
 pub mod protocol;
-#[path = "../../crates/systole/src/ctl/check/render.rs"]
+#[path = "../../crates/systoled/src/diagnostics.rs"]
 pub mod render;
-#[path = "../../crates/systole/src/text.rs"]
+#[path = "../../crates/protocol/src/text.rs"]
 pub mod text;
-#[path = "../../crates/systole/src/time.rs"]
+#[path = "../../crates/protocol/src/time.rs"]
 pub mod time;
 
 use std::fmt::{self, Write};

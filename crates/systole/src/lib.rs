@@ -1,44 +1,17 @@
-//! The multi-call executable: `systoled`, `systole` and Heartbeat's tools, selected by the name it is invoked with.
+//! The `systole` command. Invoked under the name of one of Heartbeat's tools, it behaves as that tool.
 //!
-//! The code is a library so that Cargo can compile it in parallel with its last dependencies.
+//! It also contains the daemon, so that `systole daemon` and `systole demo` need no second executable. Packages run the much smaller
+//! `systoled` executable instead.
 #![forbid(unsafe_code)]
+
+// Print macros that survive a closed pipe. Tests keep the standard ones, whose output the harness captures.
+#[cfg(not(test))]
+#[macro_use]
+extern crate systole_host;
 
 use std::process::ExitCode;
 
-// Tests use the standard macros, whose output the test harness captures.
-#[cfg(not(test))]
-#[macro_use]
-mod say;
-
-// The commands start the three processes, which depend neither on the commands nor on each other.
-mod ctl;
-mod hands;
-mod heart;
-mod witness;
-
-// Shared modules, which depend on none of the above.
-mod bridge;
-mod exit;
-mod files;
-mod machine;
-mod media;
-mod paths;
-mod protocol;
-#[cfg(test)]
-mod samples;
-mod seldom;
-mod socket;
-mod state;
-mod text;
-mod time;
-mod timer;
-mod verdict;
-
-/// The version from `packaging/version.sh`, which packaging hands to the compiler.
-const VERSION: &str = match option_env!("SYSTOLE_VERSION") {
-    Some(version) => version,
-    None => env!("CARGO_PKG_VERSION"),
-};
+pub mod ctl;
 
 /// Runs the program that `argv[0]` names.
 pub fn main() -> ExitCode {
@@ -46,7 +19,7 @@ pub fn main() -> ExitCode {
     let name = arguments.next().unwrap_or_default();
     let name = std::path::Path::new(&name).file_name().and_then(|n| n.to_str()).unwrap_or("systole").to_owned();
     match name.as_str() {
-        "systoled" => ctl::daemon::main(),
+        "systoled" => systoled::main(),
         other => ctl::compat::by_name(other).unwrap_or(ctl::main)(),
     }
 }

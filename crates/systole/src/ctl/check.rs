@@ -4,24 +4,23 @@
 mod cables;
 mod preflight;
 mod programs;
-pub(crate) mod render;
 mod summary;
 mod write;
 
-pub use render::render;
+pub use systoled::diagnostics::render;
 pub use write::replace;
 
 use super::output;
 use crate::ctl::rehearse::level;
-use crate::machine::host_facts;
-use crate::paths::Paths;
 use annotate_snippets::Renderer;
 use clap::{Args, ValueEnum};
-use render::rendered;
 use serde_json::json;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 use systole_config::{ConfigSources, FileKind, FixResult, HostFacts, ParseResult, Severity, fix, printable, read};
+use systole_host::machine::host_facts;
+use systole_host::paths::Paths;
+use systoled::diagnostics::rendered;
 
 /// The options of `systole check`.
 #[derive(Debug, Args)]
@@ -44,7 +43,7 @@ enum CheckFormat {
 
 /// Runs the command. Exits with 0 if all is fine, 1 for warnings, and 2 for errors.
 pub fn run(arguments: &CheckArgs, paths: &Paths) -> ExitCode {
-    if crate::witness::configs::is_witness_host(paths) {
+    if systoled::witness::configs::is_witness_host(paths) {
         return super::setup::witness::machine::check(paths, arguments.format == CheckFormat::Json, render);
     }
     let (sources, around) = host_facts::gather(paths);

@@ -8,9 +8,6 @@ pub use queries::{
     TestNotifications,
 };
 
-use crate::paths::Paths;
-use crate::protocol::{ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestKind, WitnessedPairStatus};
-use crate::text::clean;
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -18,6 +15,9 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use systole_core::{ClusterRequest, ClusterResponse};
+use systole_host::paths::Paths;
+use systole_protocol::text::clean;
+use systole_protocol::{ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestKind, WitnessedPairStatus};
 
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const ANSWER_MAX: u64 = 64 << 20;
@@ -167,7 +167,7 @@ mod tests {
         fn spelled(query: impl ControlQuery, line: &str) {
             let question = ControlRequest { level: query.with_level(), wanted: query.wanted() };
             assert_eq!(serde_json::to_string(&question).unwrap(), line);
-            assert_eq!(crate::protocol::parse_request(line.as_bytes()), Ok(question));
+            assert_eq!(systole_protocol::parse_request(line.as_bytes()), Ok(question));
         }
         spelled(StatusQuery, r#"{"ask":"status"}"#);
         spelled(ClusterRequest::Restart { within_ms: Some(5) }, r#"{"ask":{"restart":{"within_ms":5}}}"#);

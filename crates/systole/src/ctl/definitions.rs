@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 /// `systole definitions`
 pub fn run() -> ExitCode {
-    let all = json!({ "commands": [command(&super::CommandLine::command()), command(&super::daemon::command())] });
+    let all = json!({ "commands": [command(&super::CommandLine::command()), command(&systoled::start::command())] });
     // A closed pipe (`| head`) is not an error.
     drop(writeln!(std::io::stdout().lock(), "{all}"));
     ExitCode::SUCCESS

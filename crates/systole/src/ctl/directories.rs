@@ -1,11 +1,11 @@
 //! Finds the daemon's directories for commands that do not specify them, from the command line of the running daemon or
 //! of its systemd unit.
 
-use crate::machine::running;
-use crate::paths::{Paths, RUN_DIR, STATE_DIR};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use systole_host::machine::running;
+use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
 
 const UNIT: &str = "systoled.service";
 /// This directory exists if systemd is running.

@@ -2,7 +2,6 @@
 
 pub mod check;
 pub mod compat;
-pub mod daemon;
 mod inspect;
 mod operate;
 mod setup;
@@ -19,8 +18,6 @@ pub mod status;
 mod terminal;
 mod web;
 
-use crate::hands;
-use crate::paths::Paths;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use inspect::decode;
 use inspect::diff;
@@ -37,13 +34,15 @@ use setup::replica;
 use setup::witness;
 use std::ffi::OsString;
 use std::process::ExitCode;
+use systole_host::paths::Paths;
+use systoled::start;
 
 /// Keep services running on a pair of Linux servers
 #[derive(Debug, Parser)]
-#[command(name = "systole", version = crate::VERSION, arg_required_else_help = true, infer_subcommands = true)]
+#[command(name = "systole", version = systole_protocol::VERSION, arg_required_else_help = true, infer_subcommands = true)]
 struct CommandLine {
     #[command(flatten)]
-    paths: Paths,
+    paths: systoled::options::PathOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -192,7 +191,7 @@ enum Command {
     /// Run the daemon in the foreground (same as systoled)
     ///
     /// Exit status: 0 stopped, 1 failed, 6 invalid configuration, 78 no configuration at boot.
-    Daemon(daemon::DaemonArgs),
+    Daemon(start::DaemonArgs),
     /// Run the hands process (started by the daemon)
     #[command(hide = true)]
     Hands,
@@ -204,6 +203,7 @@ enum Command {
 /// Runs `systole ...`.
 pub fn main() -> ExitCode {
     let CommandLine { paths, command } = parse(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let paths = Paths::from(paths);
     let paths = match command {
         // The daemon uses its own options. `restart` and `reload` look up the directories of both the current and the
         // next daemon.
@@ -239,8 +239,8 @@ pub fn main() -> ExitCode {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Plan(arguments) => rehearse::plan::run(&arguments, &paths),
         Command::Rehearse(arguments) => rehearse::run(&arguments, &paths),
-        Command::Daemon(arguments) => daemon::run(&arguments, &paths),
-        Command::Hands => hands::main(),
+        Command::Daemon(arguments) => start::run(&arguments, &paths),
+        Command::Hands => systole_hands::main(),
         Command::Definitions => definitions::run(),
     }
 }

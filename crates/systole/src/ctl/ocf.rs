@@ -1,12 +1,12 @@
 //! For `systole check`: compares the arguments of OCF agents with the parameters in their metadata. Metadata can be
 //! wrong, so all findings are warnings.
 
-use crate::hands::agent::environment::ScriptEnvironment;
-use crate::hands::agent::ocf::{OcfAgent, OcfParameter};
-use crate::text::clean;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use systole_config::{Configuration, Diagnostic, FileKind, ResourceKind, Severity};
+use systole_drivers::agent::environment::ScriptEnvironment;
+use systole_drivers::agent::ocf::{OcfAgent, OcfParameter};
+use systole_protocol::text::clean;
 
 /// The OCF shell library and the cluster manager define these for every agent.
 const COMMON_PREFIXES: [&str; 3] = ["trace_", "CRM_meta_", "OCF_"];

@@ -13,17 +13,17 @@ mod table;
 mod tests;
 
 use super::output;
-use crate::ctl::check::render;
-use crate::machine::host_facts;
-use crate::paths::Paths;
 use anyhow::{Result, anyhow};
 use clap::{Args, ValueEnum};
 use progress::ProgressLine;
 use std::process::ExitCode;
 use std::time::Instant;
 use systole_config::{ConfigSources, HostFacts, Severity, SourceFile};
+use systole_host::machine::host_facts;
+use systole_host::paths::Paths;
 use systole_sim::ClusterPlan;
 use systole_sim::rehearse::{FaultPair, IncidentResult, LevelProposal, RehearsalCluster, RehearsedLevel, proposal};
+use systoled::diagnostics::render;
 
 /// The exit status for an invalid configuration, as in `check`.
 const ERRORS: u8 = 2;

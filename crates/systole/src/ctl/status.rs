@@ -14,17 +14,17 @@ mod tests;
 use super::client::{ClientError, ControlClient, StatusWithLevelQuery};
 use super::rehearse::level::from_files;
 use super::{output, terminal};
-use crate::exit;
-use crate::paths::Paths;
-use crate::protocol::level::{LevelFaults, ProtectionLevel};
-use crate::text::clean;
-use crate::verdict::worst;
 use anyhow::anyhow;
 use clap::Args;
 use detailed::StatusStyle;
 pub use detailed::describe_timeout;
 pub use report::StatusReport;
 use std::process::ExitCode;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::health::worst;
+use systole_protocol::level::{LevelFaults, ProtectionLevel};
+use systole_protocol::text::clean;
 
 /// Arguments of `systole status`.
 #[derive(Debug, Clone, Args)]

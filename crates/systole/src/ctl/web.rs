@@ -12,14 +12,14 @@ mod snapshot;
 mod tests;
 mod view;
 
-use crate::exit;
-use crate::hands::page;
-use crate::paths::Paths;
 use access::AccessPolicy;
 use clap::Args;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use systole_hands::web_unit;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
 
 /// The default listen address.
 const DEFAULT_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 6940);
@@ -52,7 +52,7 @@ pub fn run(arguments: &WebArgs, paths: &Paths) -> ExitCode {
 fn serve(arguments: &WebArgs, paths: &Paths) -> anyhow::Result<()> {
     let said = match arguments.listen {
         Some(_) => Vec::new(),
-        None => page::listen_addresses(&paths.run_dir).map_err(|error| {
+        None => web_unit::listen_addresses(&paths.run_dir).map_err(|error| {
             anyhow::anyhow!("cannot read the listen addresses from {}: {error}", paths.run_dir.display())
         })?,
     };
@@ -61,8 +61,10 @@ fn serve(arguments: &WebArgs, paths: &Paths) -> anyhow::Result<()> {
         None if said.is_empty() => (vec![DEFAULT_ADDRESS.into()], false),
         None => (said, true),
     };
-    let word =
-        arguments.token_file.clone().or_else(|| if page::is_open(&places) { default_token_file(paths) } else { None });
+    let word = arguments
+        .token_file
+        .clone()
+        .or_else(|| if web_unit::is_open(&places) { default_token_file(paths) } else { None });
     let access = AccessPolicy::of(&places, word.as_deref(), &arguments.host)?;
     server::run(&places, by_files, access, paths.clone())
 }
@@ -70,7 +72,7 @@ fn serve(arguments: &WebArgs, paths: &Paths) -> anyhow::Result<()> {
 /// Returns the token file next to ha.cf or, if that is unreadable, the daemon's copy.
 fn default_token_file(paths: &Paths) -> Option<PathBuf> {
     [paths.config(), paths.run_dir.clone()]
-        .map(|directory| directory.join(page::TOKEN_FILE))
+        .map(|directory| directory.join(web_unit::TOKEN_FILE))
         .into_iter()
         .find(|file| std::fs::File::open(file).is_ok())
 }

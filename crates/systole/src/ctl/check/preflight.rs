@@ -1,8 +1,8 @@
 //! Runs the daemon's preflight check, and reports its problems as warnings of `systole check`.
 
-use crate::hands::executor::preflight;
-use crate::text::clean;
 use systole_config::{Configuration, Diagnostic, FileKind, Severity};
+use systole_drivers::executor::preflight;
+use systole_protocol::text::clean;
 
 /// Runs the check only as root. For other users, a service's configuration test fails on its private keys and log
 /// files.

@@ -1,13 +1,13 @@
 //! Summarises a valid configuration: nodes, links, ping nodes, groups, and the driver of each resource.
 
-use crate::hands::hooks::STATUS;
-use crate::hands::hooks::script::{self, ScriptVerdict};
-use crate::hands::network::{HandoverError, can_hand_over};
-use crate::verdict::detection;
 use std::path::Path;
 use systole_config::{Configuration, Resource, ResourceKind, duration};
 use systole_core::status::{DetectionLimit, DetectionTime};
 use systole_core::{ClusterSettings, GroupSettings};
+use systole_drivers::network::{HandoverError, can_hand_over};
+use systole_hands::hooks::STATUS;
+use systole_hands::hooks::script::{self, ScriptVerdict};
+use systole_protocol::health::detection;
 
 /// Formats the summary as text.
 pub fn human(configuration: &Configuration, uname: &str) -> String {

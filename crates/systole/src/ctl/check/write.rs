@@ -1,12 +1,12 @@
 //! Replaces configuration files atomically.
 
-use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::Context;
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use systole_config::{FixResult, FixedFile};
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 
 /// Sets the permissions, then writes the files. Returns a description of each change.
 ///

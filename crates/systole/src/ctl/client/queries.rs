@@ -1,13 +1,13 @@
 //! The requests that commands send to the daemon, each with its response type and timeout.
 
 use crate::ctl::status::StatusReport;
-use crate::protocol::{
-    ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
-};
-use crate::text::clean;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_core::{ClusterRequest, ClusterResponse, NodeName};
+use systole_protocol::text::clean;
+use systole_protocol::{
+    ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
+};
 
 /// A request to the daemon.
 pub trait ControlQuery {

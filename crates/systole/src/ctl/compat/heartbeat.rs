@@ -4,10 +4,10 @@ mod start;
 mod stop;
 
 use super::defaults::DEFAULTS;
-use crate::machine::running;
-use crate::paths::Paths;
 use anyhow::{Context, bail};
 use std::process::ExitCode;
+use systole_host::machine::running;
+use systole_host::paths::Paths;
 
 /// Wrong arguments.
 const USAGE_ERROR: u8 = 2;
@@ -63,7 +63,7 @@ pub fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         HeartbeatAction::Version => {
-            println!("{} (systole; understands Heartbeat 3.0.6)", crate::VERSION);
+            println!("{} (systole; understands Heartbeat 3.0.6)", systole_protocol::VERSION);
             ExitCode::SUCCESS
         }
     }

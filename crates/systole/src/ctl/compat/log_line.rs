@@ -1,6 +1,6 @@
 //! Error lines in the format of Heartbeat's tools: time, host, tool, pid and level.
 
-use crate::time::LocalTimestamp;
+use systole_protocol::time::LocalTimestamp;
 use systole_sys::wait::wall_ms;
 
 /// Returns the current local time, such as `Nov 22 17:32:54`.

@@ -10,11 +10,11 @@ mod respawn;
 
 use crate::ctl::client::{ClientError, ControlClient, StatusQuery};
 use crate::ctl::directories;
-use crate::paths::{Paths, RUN_DIR, STATE_DIR};
-use crate::verdict::FRESH_MS;
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::ClusterStatus;
+use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
+use systole_protocol::health::FRESH_MS;
 
 /// Heartbeat's timeout for `cl_status` queries.
 const WITHIN: Duration = Duration::from_secs(5);

@@ -3,10 +3,10 @@
 use super::{log_line, status};
 use crate::ctl::client::ControlClient;
 use crate::ctl::operate::switchover::outcome;
-use crate::text::clean;
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::{ClusterRequest, GroupSelection};
+use systole_protocol::text::clean;
 
 /// Longer than the three minutes after which the core reports a move as failed.
 const WITHIN: Duration = Duration::from_secs(200);

@@ -2,10 +2,10 @@
 //! comes only from ha.cf, because the number of nodes determines when a failover is safe. In Heartbeat, adding a node
 //! at run time triggers a takeover of all resources.
 
-use crate::text::clean;
 use anyhow::{anyhow, bail};
 use std::process::ExitCode;
 use systole_core::NodeName;
+use systole_protocol::text::clean;
 
 /// The steps that follow an edit of ha.cf.
 const THEN: &str = "on every node, run `systole check`, and restart the nodes one at a time";
@@ -67,7 +67,7 @@ fn answer(tool: &str, usage: &str, least: usize, verdict: NodeToolHandler) -> Ex
         eprintln!("usage: {tool} {usage}");
         return ExitCode::from(1);
     }
-    let (sources, around) = crate::machine::host_facts::gather(&super::paths());
+    let (sources, around) = systole_host::machine::host_facts::gather(&super::paths());
     let known = systole_config::read(&sources, &around).configuration.map(|c| c.core.nodes).unwrap_or_default();
     // The second argument of `hb_setweight` and `hb_setsite` is not a node name.
     let named = if least == 2 { words.get(..1).unwrap_or_default() } else { &words };

@@ -57,7 +57,7 @@ struct DecodedFrame<'a> {
 
 /// Runs `systole decode`.
 pub fn main(arguments: &DecodeArgs) -> ExitCode {
-    let keys = match arguments.authkeys.as_deref().map(crate::files::keys::of_file).transpose() {
+    let keys = match arguments.authkeys.as_deref().map(systole_host::config_files::keys::of_file).transpose() {
         Ok(keys) => keys,
         Err(why) => {
             eprintln!("systole decode: {why:#}");

@@ -2,14 +2,14 @@
 
 use crate::ctl::client::{ClientError, Compare, ControlClient};
 use crate::ctl::output;
-use crate::exit;
-use crate::paths::Paths;
-use crate::protocol::ConfigComparison;
-use crate::protocol::NodeConfigLines;
-use crate::text::clean;
 use clap::Args;
 use std::fmt::Write as _;
 use std::process::ExitCode;
+use systole_host::paths::Paths;
+use systole_protocol::ConfigComparison;
+use systole_protocol::NodeConfigLines;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
 
 /// Arguments of `systole diff`.
 #[derive(Debug, Clone, Args)]

@@ -6,11 +6,6 @@ mod tests;
 
 use crate::ctl::client::{ClientError, ControlClient, History};
 use crate::ctl::{output, terminal};
-use crate::exit;
-use crate::paths::Paths;
-use crate::protocol::NodeHistory;
-use crate::text::clean;
-use crate::time::LocalTimestamp;
 use clap::Args;
 use order::MergedEvent;
 use serde_json::json;
@@ -18,6 +13,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use systole_core::NodeName;
+use systole_host::paths::Paths;
+use systole_protocol::NodeHistory;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
+use systole_protocol::time::LocalTimestamp;
 
 /// Clock differences below this are not reported.
 const SAME_CLOCK_MS: u64 = 1000;

@@ -5,14 +5,14 @@ mod keys;
 use crate::ctl::client::{ControlClient, StatusQuery};
 use crate::ctl::status;
 use crate::ctl::terminal;
-use crate::exit;
-use crate::paths::Paths;
 use clap::Args;
 use keys::KeyAction;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Write, stdin, stdout};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use systole_host::paths::Paths;
+use systole_protocol::exit;
 
 /// Longer than the 2 s that the hands process waits for the heart process.
 const WITHIN: Duration = Duration::from_secs(3);

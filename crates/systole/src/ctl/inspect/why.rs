@@ -7,17 +7,17 @@ mod text;
 use crate::ctl::client::{ControlClient, ExplainQuery};
 use crate::ctl::output;
 use crate::ctl::status::StatusReport;
-use crate::exit;
-use crate::paths::Paths;
-use crate::protocol::decision::{DecisionRecord, GroupDecisions, StageKind};
-use crate::protocol::{Finding, resolve_group};
-use crate::text::clean;
-use crate::verdict::maintenance::maintenance_problem;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use systole_core::ClusterStatus;
 use systole_core::status::GroupStatus;
+use systole_host::paths::Paths;
+use systole_protocol::decision::{DecisionRecord, GroupDecisions, StageKind};
+use systole_protocol::exit;
+use systole_protocol::health::maintenance::maintenance_problem;
+use systole_protocol::text::clean;
+use systole_protocol::{Finding, resolve_group};
 
 /// Arguments of `systole why`.
 #[derive(Debug, Clone, Args)]
@@ -95,7 +95,7 @@ fn object(group: &GroupStatus, known: Option<&GroupDecisions>) -> Value {
 fn decision(record: &DecisionRecord) -> Value {
     let stages = record.in_order();
     let first = stages.first().map_or(0, |stage| stage.at_ns);
-    let stage = |stage: &&crate::protocol::decision::DecisionStage| {
+    let stage = |stage: &&systole_protocol::decision::DecisionStage| {
         json!({
             "stage": stage.mark,
             "of": stage.of,

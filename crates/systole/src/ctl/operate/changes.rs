@@ -1,11 +1,11 @@
 //! Predicts which resources a daemon restart will start and stop, by comparing the running haresources with the one on
 //! disk.
 
-use crate::hands::executor::reload;
-use crate::machine::host_facts;
-use crate::paths::Paths;
-use crate::state::accepted;
 use systole_config::{Resource, ResourceChanges, ResourceGroup, Severity};
+use systole_drivers::executor::reload;
+use systole_host::machine::host_facts;
+use systole_host::paths::Paths;
+use systole_host::state::accepted;
 
 /// The changes that the next daemon will apply when it starts.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -5,10 +5,6 @@ mod steps;
 use crate::ctl::client::{ClientError, ControlClient, ExplainQuery};
 use crate::ctl::output;
 use crate::ctl::status::StatusReport;
-use crate::exit;
-use crate::hands::drill::DrillJournal;
-use crate::paths::Paths;
-use crate::protocol::{FindingKind, resolve_group};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
@@ -16,6 +12,10 @@ use std::process::ExitCode;
 use steps::{DrillRun, DrillStep};
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, NodeName, NodeState};
+use systole_hands::control::drill::DrillJournal;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::{FindingKind, resolve_group};
 
 /// A group that moved within this time may be about to move again.
 const SETTLED_MS: u64 = 10_000;

@@ -3,14 +3,14 @@
 use super::switchover::report;
 use crate::ctl::client::{ControlClient, StatusQuery};
 use crate::ctl::output::fail;
-use crate::exit;
-use crate::paths::Paths;
-use crate::time::{clock, ms, span};
-use crate::verdict::maintenance::maintenance_problem;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_core::{ClusterRequest, ClusterStatus};
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::health::maintenance::maintenance_problem;
+use systole_protocol::time::{clock, ms, span};
 use systole_sys::wait::wall_ms;
 
 /// Leaves room for the two seconds that the peers have to confirm the request.
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn description_includes_end_time_and_off_command() {
-        let mut status = crate::samples::status();
+        let mut status = systole_protocol::samples::status();
         status.groups[0].name = Some("web".into());
         assert!(describe(&status).contains("maintenance is off"));
         let beta = NodeName::new("beta").unwrap();

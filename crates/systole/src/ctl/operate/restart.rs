@@ -6,13 +6,6 @@ use super::switchover::report;
 use crate::ctl::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::ctl::directories;
 use crate::ctl::output;
-use crate::exit;
-use crate::machine::manager::ServiceManager;
-use crate::machine::{host_facts, running};
-use crate::paths::Paths;
-use crate::state::accepted;
-use crate::text::clean;
-use crate::witness::configs::PairConfigs;
 use clap::Args;
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -20,6 +13,13 @@ use std::time::{Duration, Instant};
 use systole_config::unknown_fence_nodes;
 use systole_core::status::NodeStatus;
 use systole_core::{ClaimState, ClusterRequest, ClusterStatus, NodeName};
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::{host_facts, running};
+use systole_host::paths::Paths;
+use systole_host::state::accepted;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
+use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.
 const KEYS: &str = "authkeys";
@@ -140,7 +140,7 @@ pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
         Ok(change) => change,
         Err(code) => return code,
     };
-    if crate::witness::configs::is_witness_host(&next) {
+    if systoled::witness::configs::is_witness_host(&next) {
         println!("this machine is a witness, which reloads its configuration automatically");
         return ExitCode::SUCCESS;
     }

@@ -2,15 +2,15 @@
 
 use crate::ctl::client::{ClientError, ControlClient, StatusQuery};
 use crate::ctl::{output, terminal};
-use crate::exit;
-use crate::paths::Paths;
-use crate::text::{clean, several};
-use crate::verdict;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use systole_core::{ClaimState, ClusterRequest, ClusterStatus, GroupSelection, NodeName};
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::health;
+use systole_protocol::text::{clean, several};
 use systole_sys::wait::wall_ms;
 
 /// After this delay, the command prints what it is waiting for.
@@ -144,8 +144,8 @@ fn delay(status: &ClusterStatus, hurried: bool) -> Option<String> {
     let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
     let (first, name) = (wanted.first()?, several(wanted.iter().map(|group| group.label())));
     let Some(wait) = &first.waits else { return Some(format!("{name} is waiting to start: {}", first.why)) };
-    let shortcut = if hurried { None } else { verdict::shortcut(wait).map(|how| format!("; {how}")) };
-    Some(format!("{name} is waiting to start: {}{}", verdict::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
+    let shortcut = if hurried { None } else { health::shortcut(wait).map(|how| format!("; {how}")) };
+    Some(format!("{name} is waiting to start: {}{}", health::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))
 }
 
 /// Prints the result of a request and returns its exit status.

@@ -1,8 +1,6 @@
 //! `systole plan`: simulates the given faults and shows a timeline, or compares two configurations.
 
 use super::{ProgressLine, RehearsalFormat, fail, jobs, json, plan, show, stage, table};
-use crate::paths::Paths;
-use crate::text::clean;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,6 +8,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use systole_host::paths::Paths;
+use systole_protocol::text::clean;
 use systole_sim::rehearse::{
     GroupLocation, GroupOutcome, IncidentResult, RehearsalCluster, RehearsalTimeline, RehearsedLevel, describe_outcome,
     span,

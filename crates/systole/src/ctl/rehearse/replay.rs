@@ -14,5 +14,5 @@ pub struct ReplayArgs {
 /// Runs `systole replay`. Exits with 0 if all decisions are identical, 1 if one differs, and 2 if the file is
 /// unreadable or damaged.
 pub fn run(arguments: &ReplayArgs) -> ExitCode {
-    systole_recording::main(&arguments.file, crate::VERSION)
+    systole_recording::main(&arguments.file, systole_protocol::VERSION)
 }

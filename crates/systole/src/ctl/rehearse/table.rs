@@ -2,9 +2,9 @@
 //! protection level.
 
 use super::{FullResults, Rehearsal};
-use crate::text::clean;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use systole_protocol::text::clean;
 use systole_sim::rehearse::{
     FaultPair, GroupLocation, GroupOutcome, IncidentKind, IncidentResult, LevelProposal, PairSummary, RehearsedLevel,
     describe_outcome, span,

@@ -3,14 +3,14 @@
 
 use super::plan::tests_only as told;
 use super::*;
-use crate::protocol::level::{LevelFaults, ProtectionLevel};
-use crate::samples;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use systole_core::status::{SilenceStatus, TimeoutReason};
+use systole_protocol::level::{LevelFaults, ProtectionLevel};
+use systole_protocol::samples;
 use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";

@@ -3,12 +3,6 @@
 use crate::ctl::client::{ControlClient, StatusQuery};
 use crate::ctl::operate::drill;
 use crate::ctl::{check, output};
-use crate::exit;
-use crate::files::{self, LoadOutcome};
-use crate::hands::fence::driver::{FOREIGN, FenceDriver, POWER_CYCLE_DELAY, PowerState};
-use crate::paths::Paths;
-use crate::state::fences;
-use crate::time::{ms, span};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use std::io::IsTerminal;
@@ -17,6 +11,12 @@ use std::time::{Duration, Instant};
 use systole_config::{Configuration, Severity, find_node};
 use systole_core::NodeName;
 use systole_core::readiness::FenceTestResult;
+use systole_drivers::fence::driver::{FOREIGN, FenceDriver, POWER_CYCLE_DELAY, PowerState};
+use systole_host::config_files::{self, LoadOutcome};
+use systole_host::paths::Paths;
+use systole_host::state::fences;
+use systole_protocol::exit;
+use systole_protocol::time::{ms, span};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -96,9 +96,9 @@ fn test(name: &str, agreed: Option<bool>, paths: &Paths) -> Result<String> {
 }
 
 fn load_configuration(paths: &Paths) -> Result<Configuration> {
-    let LoadOutcome { found, files } = files::load(paths);
+    let LoadOutcome { found, files } = config_files::load(paths);
     let told = found.iter().filter(|found| found.severity == Severity::Error || found.code.starts_with("fence-"));
-    told.for_each(|found| eprintln!("{}", check::render(found)));
+    told.for_each(|found| eprintln!("{}", systoled::diagnostics::render(found)));
     let files = files?;
     ensure!(files.instead.is_none(), "fix the configuration errors first");
     Ok(files.configuration)

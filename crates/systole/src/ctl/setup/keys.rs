@@ -7,14 +7,14 @@ use crate::ctl::client::{ControlClient, StatusQuery};
 use crate::ctl::operate::switchover::report;
 use crate::ctl::output;
 use crate::ctl::status::keys::nodes;
-use crate::exit;
-use crate::machine::random;
-use crate::paths::Paths;
-use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::{Context, Result, anyhow};
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use systole_config::{AuthKey, AuthMethod};
+use systole_host::machine::random;
+use systole_host::paths::Paths;
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
+use systole_protocol::exit;
 
 const FILE: &str = "authkeys";
 

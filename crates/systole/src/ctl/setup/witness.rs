@@ -4,24 +4,24 @@ pub mod machine;
 mod setup;
 
 use crate::ctl::{check, output};
-use crate::exit;
-use crate::files::{self, LoadOutcome, LoadedConfig};
-use crate::hands::folder::{StoreError, WitnessClient};
-use crate::hands::witness_host;
-use crate::machine::new_session_id;
-use crate::media::resolve::ResolverFallback;
-use crate::media::witness::WitnessEndpoint;
-use crate::paths::Paths;
-use crate::time::span;
-use crate::witness::configs;
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use rustix::event::{PollFd, PollFlags};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_config::{Configuration, Severity, WitnessConfig};
+use systole_drivers::witness_store::{StoreError, WitnessClient};
+use systole_hands::checks::witness_host;
+use systole_host::config_files::{self, LoadOutcome, LoadedConfig};
+use systole_host::links::resolve::ResolverFallback;
+use systole_host::links::witness::WitnessEndpoint;
+use systole_host::machine::new_session_id;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::time::span;
 use systole_sys::wait;
 use systole_wire::{KeyRing, MessageStamp, WireSession};
+use systoled::witness::configs;
 
 /// The number of attempts to reach a witness machine, and the timeout of each.
 const TRIES: u32 = 10;
@@ -54,7 +54,7 @@ impl WitnessArgs {
 /// Runs `systole witness`.
 pub fn run(arguments: &WitnessArgs, paths: &Paths) -> ExitCode {
     let (tried, next) = match arguments.command {
-        WitnessCommand::Serve => return crate::witness::run(paths),
+        WitnessCommand::Serve => return systoled::witness::run(paths),
         WitnessCommand::Setup => {
             (set_up(paths), "Do the same on the peer. Then run on each node, one at a time: systole reload\n")
         }
@@ -79,11 +79,11 @@ fn load_configuration(paths: &Paths) -> Result<(WitnessConfig, LoadedConfig)> {
             "this machine is the witness and only needs `systemctl enable --now systoled`; run this command on a node"
         );
     }
-    let LoadOutcome { found, files } = files::load(paths);
+    let LoadOutcome { found, files } = config_files::load(paths);
     found
         .iter()
         .filter(|found| found.severity == Severity::Error)
-        .for_each(|error| eprintln!("{}", check::render(error)));
+        .for_each(|error| eprintln!("{}", systoled::diagnostics::render(error)));
     let files = files?;
     ensure!(files.instead.is_none(), "fix the configuration errors first");
     match files.configuration.witness.clone() {

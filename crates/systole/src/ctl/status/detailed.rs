@@ -5,15 +5,15 @@ use super::keys;
 use super::report::StatusReport;
 use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, paint, plain, table};
 use crate::ctl::terminal;
-use crate::exit;
-use crate::text::clean;
-use crate::time::span;
-use crate::verdict::{FRESH_MS, StatusProblem, headline, quorum, safeguards, worst};
 use std::fmt::Write as _;
 use systole_config::KeySummary;
 use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
 use systole_core::status::{HostProbeStatus, NodeStatus, PeerProblem, PingStatus, TimeoutReason, VoterStatus};
 use systole_core::{ClusterStatus, HostProbeProtocol, NodeState, PowerSignal};
+use systole_protocol::exit;
+use systole_protocol::health::{FRESH_MS, StatusProblem, headline, quorum, safeguards, worst};
+use systole_protocol::text::clean;
+use systole_protocol::time::span;
 use systole_sys::wait::wall_ms;
 
 /// Display options.

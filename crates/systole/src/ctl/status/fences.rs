@@ -1,8 +1,8 @@
 //! The Fences section of the detailed status.
 
 use super::table::{DIM, GREEN, RED, plain, table};
-use crate::protocol::FenceDeviceStatus;
-use crate::time::span;
+use systole_protocol::FenceDeviceStatus;
+use systole_protocol::time::span;
 
 /// Renders one row for each fence device.
 pub fn lines(all: &[FenceDeviceStatus], colour: bool) -> String {

@@ -1,19 +1,19 @@
 //! The Groups section of the detailed status. If there are many groups, those in the same state share a row.
 
 use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, aligned, paint, plain};
-use crate::protocol::Finding;
-use crate::text::clean;
-use crate::time::span;
-use crate::verdict::availability::runs_beyond_reach;
-use crate::verdict::detection;
-use crate::verdict::safeguards::is_unready_standby;
-use crate::verdict::{joined, replica_state, since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use systole_core::replica::data::DetailKind;
 use systole_core::replica::grant::GrantArbiter;
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
+use systole_protocol::Finding;
+use systole_protocol::health::availability::runs_beyond_reach;
+use systole_protocol::health::detection;
+use systole_protocol::health::safeguards::is_unready_standby;
+use systole_protocol::health::{joined, replica_state, since};
+use systole_protocol::text::clean;
+use systole_protocol::time::span;
 
 /// Up to this many groups have a row each.
 const FEW: usize = 6;

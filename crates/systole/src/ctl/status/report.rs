@@ -1,19 +1,19 @@
 //! The daemon's status response, its problems, and its JSON form.
 
-use crate::protocol::decision::GroupDecisions;
-use crate::protocol::level::LevelDetail;
-use crate::protocol::{
-    AddressConflict, ControlReply, ControlResponse, FenceDeviceStatus, Finding, LostRoute, NodeFindings,
-    ProtectionLevel, ServiceFinding, ServiceState,
-};
-use crate::text::clean;
-use crate::verdict;
-use crate::verdict::findings::all_problems;
-use crate::verdict::{StatusProblem, worst};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use systole_config::KeySummary;
 use systole_core::{ClusterResponse, ClusterStatus};
+use systole_protocol::decision::GroupDecisions;
+use systole_protocol::health;
+use systole_protocol::health::findings::all_problems;
+use systole_protocol::health::{StatusProblem, worst};
+use systole_protocol::level::LevelDetail;
+use systole_protocol::text::clean;
+use systole_protocol::{
+    AddressConflict, ControlReply, ControlResponse, FenceDeviceStatus, Finding, LostRoute, NodeFindings,
+    ProtectionLevel, ServiceFinding, ServiceState,
+};
 
 /// The status of the heart process, together with the data that the hands process adds.
 #[derive(Debug, Clone)]
@@ -90,13 +90,13 @@ impl StatusReport {
     /// Returns a remark if the daemon has not been restarted since an upgrade, which is left to the operator.
     fn outdated(&self) -> Option<StatusProblem> {
         let runs = match self.version.as_deref() {
-            Some(version) if version == crate::VERSION => return None,
+            Some(version) if version == systole_protocol::VERSION => return None,
             Some(version) => format!("version {}", clean(version, 100)),
             None => "an earlier version".to_owned(),
         };
         let text = format!(
             "{runs} of systoled still runs here, but {} is installed; to finish the upgrade, run: systole restart",
-            crate::VERSION
+            systole_protocol::VERSION
         );
         Some(StatusProblem::new(0, text))
     }
@@ -105,7 +105,7 @@ impl StatusReport {
     pub fn object<'a>(&'a self, troubles: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
         let (exit, found) = (worst(troubles), self.found.by_kind());
         StatusJson {
-            verdict: verdict::json_verdict(exit),
+            verdict: health::json_verdict(exit),
             exit,
             age_ms: self.age_ms,
             troubles: troubles.iter().map(|t| t.text.as_str()).collect(),

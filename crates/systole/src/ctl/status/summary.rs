@@ -4,13 +4,13 @@ use super::detailed::{self, StatusStyle};
 use super::groups::groups;
 use super::report::StatusReport;
 use super::table::{BOLD, GREEN, YELLOW, paint};
-use crate::protocol::ProtectionLevel;
-use crate::text::clean;
-use crate::verdict::failover::{FailoverReadiness, readiness};
-use crate::verdict::{joined, quorum, since, worst};
 use std::collections::BTreeMap;
 use systole_core::status::{GroupStatus, NodeStatus};
 use systole_core::{ClaimState, NodeState};
+use systole_protocol::ProtectionLevel;
+use systole_protocol::health::failover::{FailoverReadiness, readiness};
+use systole_protocol::health::{joined, quorum, since, worst};
+use systole_protocol::text::clean;
 use systole_sys::wait::wall_ms;
 
 /// With more groups than this, all groups of a node share one line.

@@ -1,8 +1,8 @@
 //! ANSI colours and aligned columns for the status.
 
 use crate::ctl::terminal::width;
-use crate::text::clean;
 use std::fmt::Write as _;
+use systole_protocol::text::clean;
 
 pub const GREEN: &str = "32";
 pub const YELLOW: &str = "33";

@@ -6,10 +6,6 @@ mod warm;
 
 use super::detailed::StatusStyle;
 use super::{StatusArgs, StatusReport, for_people};
-use crate::protocol::level::LevelDetail;
-use crate::protocol::{ControlReply, ControlResponse, FindingDetail, ServiceFinding, ServiceState};
-use crate::samples::{status, status_with_ping};
-use crate::verdict::{StatusProblem, problems, worst};
 use serde_json::json;
 use systole_config::{AuthMethod, KeyName, KeySummary};
 use systole_core::status::{
@@ -20,11 +16,18 @@ use systole_core::{
     ClaimState, ClusterResponse, ClusterStatus, Fitness, HostProbeProtocol, LeaderState, LinkName, NodeName, NodeState,
     UnknownLocation, WarmState, WarmStatus,
 };
+use systole_protocol::health::{StatusProblem, problems, worst};
+use systole_protocol::level::LevelDetail;
+use systole_protocol::samples::{status, status_with_ping};
+use systole_protocol::{ControlReply, ControlResponse, FindingDetail, ServiceFinding, ServiceState};
 
 fn seen(status: &ClusterStatus, age_ms: u64) -> StatusReport {
     let reply = ControlReply { age_ms, answer: ClusterResponse::Status(Box::new(status.clone())) };
-    StatusReport::of(ControlResponse { version: Some(crate::VERSION.to_owned()), ..ControlResponse::from_reply(reply) })
-        .unwrap()
+    StatusReport::of(ControlResponse {
+        version: Some(systole_protocol::VERSION.to_owned()),
+        ..ControlResponse::from_reply(reply)
+    })
+    .unwrap()
 }
 
 /// The page of `status --verbose`.
@@ -396,7 +399,8 @@ fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_
 #[test]
 fn without_a_daemon_the_exit_status_is_three_and_the_socket_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let paths = crate::paths::Paths { config_dir: None, state_dir: dir.path().into(), run_dir: dir.path().into() };
+    let paths =
+        systole_host::paths::Paths { config_dir: None, state_dir: dir.path().into(), run_dir: dir.path().into() };
     let code = super::run(&StatusArgs { json: false, verbose: false }, &paths);
     assert_eq!(format!("{code:?}"), format!("{:?}", std::process::ExitCode::from(3)));
     let error = super::ControlClient::of(&paths).request(super::StatusWithLevelQuery).unwrap_err();

@@ -5,11 +5,11 @@ use super::{snapshot, view};
 use crate::ctl::client::{ControlClient, History};
 use crate::ctl::inspect::history::NodeHistories;
 use crate::ctl::status::StatusReport;
-use crate::paths::Paths;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::time::Duration;
+use systole_host::paths::Paths;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout};
 

@@ -1,13 +1,13 @@
 //! Renders the current status as Prometheus metrics. See packaging/monitoring for the alert rules.
 
 use crate::ctl::status::StatusReport;
-use crate::protocol::{AddressConflict, GroupCounters};
-use crate::verdict::availability::{GroupAvailability, availability};
-use crate::verdict::worst;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
 use systole_core::status::GroupStatus;
 use systole_core::{ClaimState, ClusterStatus, NodeState, QuorumRule};
+use systole_protocol::health::availability::{GroupAvailability, availability};
+use systole_protocol::health::worst;
+use systole_protocol::{AddressConflict, GroupCounters};
 
 /// The content type of the Prometheus text format.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -15,7 +15,11 @@ pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// Renders all metrics.
 pub fn text(seen: &StatusReport) -> String {
     let mut page = MetricsWriter::default();
-    page.gauge("systole_build_info", "The version of this program, always 1", [(vec![("version", crate::VERSION)], 1)]);
+    page.gauge(
+        "systole_build_info",
+        "The version of this program, always 1",
+        [(vec![("version", systole_protocol::VERSION)], 1)],
+    );
     page.gauge(
         "systole_status",
         "The exit status of systole status: 0 fine, 1 degraded, 2 a group is down",

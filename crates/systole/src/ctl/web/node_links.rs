@@ -1,10 +1,10 @@
 //! Finds the URL of each node's status page. The browser offers them when its own node or the service address is down.
 
 use crate::ctl::status::StatusReport;
-use crate::media::resolve::addresses;
 use serde::Serialize;
 use std::net::SocketAddr;
 use systole_core::NodeState;
+use systole_host::links::resolve::addresses;
 
 /// A link to the status page of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -4,7 +4,6 @@ use super::access::AccessDecision;
 use super::server::WebServer;
 use super::{metrics, snapshot};
 use crate::ctl::status::StatusReport;
-use crate::protocol::resolve_group;
 use hyper::body::{Body, Bytes, Frame, SizeHint};
 use hyper::{Method, Request, Response, StatusCode, header};
 use std::convert::Infallible;
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use systole_core::ClaimState;
+use systole_protocol::resolve_group;
 use tokio::sync::mpsc;
 
 /// The keep-alive interval of event streams, because proxies close idle connections.

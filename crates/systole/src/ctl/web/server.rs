@@ -5,7 +5,6 @@ use super::cache::ViewCache;
 use super::routes::{self, HttpResponse};
 use super::snapshot::{self, StatusError};
 use crate::ctl::status::StatusReport;
-use crate::paths::Paths;
 use anyhow::Context;
 use hyper::body::Bytes;
 use hyper::server::conn::http1;
@@ -18,6 +17,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use systole_host::paths::Paths;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -195,7 +195,7 @@ impl WebServer {
                 let picture = match self.fetch_status().await {
                     Ok(seen) => snapshot::object(&seen),
                     Err(why) => {
-                        serde_json::json!({ "verdict": "no daemon", "exit": crate::exit::NO_DAEMON, "why": why.to_string() })
+                        serde_json::json!({ "verdict": "no daemon", "exit": systole_protocol::exit::NO_DAEMON, "why": why.to_string() })
                     }
                 };
                 let lasting = snapshot::without_ages(&picture);

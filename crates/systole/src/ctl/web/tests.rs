@@ -6,18 +6,18 @@ mod views;
 
 use super::access::AccessPolicy;
 use super::server::{WebServer, serve_on};
-use crate::paths::Paths;
-use crate::protocol::decision::{DecisionKind, DecisionRecord, GroupDecisions};
-use crate::protocol::{
-    ControlReply, ControlResponse, GroupCounters, NodeFindings, ProtectionLevel, ServiceFinding, ServiceState,
-};
-use crate::samples;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex};
 use systole_core::status::MaintenanceStatus;
 use systole_core::{ClaimState, ClusterResponse, ClusterStatus, NodeName};
+use systole_host::paths::Paths;
+use systole_protocol::decision::{DecisionKind, DecisionRecord, GroupDecisions};
+use systole_protocol::samples;
+use systole_protocol::{
+    ControlReply, ControlResponse, GroupCounters, NodeFindings, ProtectionLevel, ServiceFinding, ServiceState,
+};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 const LOCAL: AccessPolicy = AccessPolicy::Local(Vec::new());
@@ -69,9 +69,9 @@ fn told(status: ClusterStatus) -> ControlResponse {
     let level = Some(ProtectionLevel { detail: None, number: 1, text: "Protection level 1 of 4".into() });
     let blind =
         ServiceFinding { group: status.groups[0].group, service: "shop".into(), state: ServiceState::NotWatched };
-    let found = NodeFindings { findings: vec![crate::protocol::FindingDetail::Service(blind).into()] };
+    let found = NodeFindings { findings: vec![systole_protocol::FindingDetail::Service(blind).into()] };
     let reply = ControlReply { age_ms: 0, answer: ClusterResponse::Status(Box::new(status)) };
-    let version = Some(crate::VERSION.to_owned());
+    let version = Some(systole_protocol::VERSION.to_owned());
     ControlResponse { decisions: Some(vec![of]), level, version, found, ..ControlResponse::from_reply(reply) }
 }
 

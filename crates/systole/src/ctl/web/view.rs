@@ -3,18 +3,18 @@
 use super::node_links::NodePageLink;
 use crate::ctl::inspect::history::{self, NodeHistories};
 use crate::ctl::status::StatusReport;
-use crate::exit;
-use crate::protocol::decision::DecisionOutcome;
-use crate::text::{clean, several};
-use crate::time::{LocalTimestamp, span};
-use crate::verdict::availability::{GroupAvailability, availability, why_down};
-use crate::verdict::{self, StatusProblem, joined, quorum, safeguards, since};
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
 use systole_core::status::{GroupStatus, LinkStatus, NodeStatus, PeerProblem, QuorumStatus};
 use systole_core::{ClusterStatus, NodeState, QuorumRule};
+use systole_protocol::decision::DecisionOutcome;
+use systole_protocol::exit;
+use systole_protocol::health::availability::{GroupAvailability, availability, why_down};
+use systole_protocol::health::{self, StatusProblem, joined, quorum, safeguards, since};
+use systole_protocol::text::{clean, several};
+use systole_protocol::time::{LocalTimestamp, span};
 use systole_sys::wait::wall_ms;
 
 /// The severity that selects a colour, ordered worst first.
@@ -85,7 +85,7 @@ pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
         seen.problems().into_iter().partition(|one| one.code > 0 || one.is_unmonitored());
     troubles.sort_by_key(|one| std::cmp::Reverse(one.code));
     let tone = |one: &StatusProblem| if one.code == exit::DOWN { ViewSeverity::Down } else { ViewSeverity::Degraded };
-    let maintained = status.maintenance.is_some() && verdict::worst(&troubles) < exit::DOWN;
+    let maintained = status.maintenance.is_some() && health::worst(&troubles) < exit::DOWN;
     let mut groups: Vec<ViewRow> = status.groups.iter().map(|one| group(one, status, now_ms)).collect();
     groups.sort_by_key(|row| row.tone);
     let remarks =
@@ -93,7 +93,7 @@ pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
     let nodes = status.nodes.iter().filter(|one| one.state != NodeState::Ping);
     let view = PageView {
         tone: troubles.first().map_or(ViewSeverity::Fine, tone),
-        word: if maintained { "maintenance" } else { verdict::headline(&troubles) },
+        word: if maintained { "maintenance" } else { health::headline(&troubles) },
         node: status.node.to_string(),
         time: LocalTimestamp::at(now_ms).time(),
         troubles: troubles.iter().map(|one| ViewMessage { tone: tone(one), text: one.text.clone() }).collect(),
@@ -175,7 +175,7 @@ fn group(group: &GroupStatus, status: &ClusterStatus, now_ms: u64) -> ViewRow {
             (ViewSeverity::Degraded, "on another machine".to_owned())
         }
         (GroupAvailability::Served, on) => (
-            if verdict::worst(&verdict::group_problems(group)) == 0 {
+            if health::worst(&health::group_problems(group)) == 0 {
                 ViewSeverity::Fine
             } else {
                 ViewSeverity::Degraded

@@ -1,5 +1,5 @@
 //! The packaged unit under a real systemd: invalid configuration, start, crash, restart and stop.
-#[path = "../../../src/hands/agent/systemd/tests/throwaway.rs"]
+#[path = "../../../../drivers/src/agent/systemd/tests/throwaway.rs"]
 pub mod throwaway;
 
 use std::path::Path;

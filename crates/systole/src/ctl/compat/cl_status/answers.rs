@@ -2,9 +2,9 @@
 
 use super::held::held;
 use super::{BAD_PARAMETER, NO, OTHER, StatusSubcommand, ToolArguments, ToolOutput};
-use crate::VERSION;
 use systole_core::status::{LinkStatus, NodeStatus};
 use systole_core::{ClusterStatus, LinkName, NodeName, NodeState};
+use systole_protocol::VERSION;
 
 /// Heartbeat's default node weight.
 const WEIGHT: u32 = 100;

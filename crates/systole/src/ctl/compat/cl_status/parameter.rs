@@ -2,12 +2,12 @@
 
 use super::{BAD_PARAMETER, NO, OTHER, ToolArguments, ToolOutput};
 use crate::ctl::compat::defaults::default_of;
-use crate::paths::Paths;
 use anyhow::Context;
 use std::fs::File;
 use std::io::Read;
 use systole_config::directives::directive;
 use systole_config::{FILE_MAX, printable};
+use systole_host::paths::Paths;
 
 /// Reads ha.cf.
 ///

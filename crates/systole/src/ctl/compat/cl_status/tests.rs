@@ -3,8 +3,8 @@
 use super::held::held;
 use super::*;
 use crate::ctl::client::ClientError;
-use crate::samples;
 use systole_core::{ClaimState, GroupId, NodeName, NodeState};
+use systole_protocol::samples;
 
 const HA_CF: &str = "keepalive 500ms\nnode alpha beta\n";
 
@@ -68,7 +68,7 @@ fn a_verbose_answer_shows_nodes_with_their_links() {
     let nodes = "\nbeta\tactive\t(nodetype: normal)\n\t/dev/ttyS0\tup\n\teth0\tup\n\
                  \nalpha\tactive\t(nodetype: normal)\n\t/dev/ttyS0\tup\n\teth0\tup\n";
     assert_eq!(ask("listnodes -v").out, nodes);
-    let version = crate::VERSION;
+    let version = systole_protocol::VERSION;
     let all = format!("version:\tsystole {version}\nmanaged by:\t\"haresources\"\n{nodes}");
     assert_eq!(ask("hbstatus -v").out, all);
     let sentences = ask("hbstatus -v -m").out;

@@ -2,16 +2,16 @@
 //! manager knows the daemon, the start is delegated to it.
 
 use crate::ctl::{check, compat};
-use crate::files::{LoadOutcome, LoadedConfig, load};
-use crate::machine::manager::ServiceManager;
-use crate::machine::{host_facts, running};
-use crate::paths::Paths;
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use systole_config::{Diagnostic, Severity};
+use systole_host::config_files::{LoadOutcome, LoadedConfig, load};
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::{host_facts, running};
+use systole_host::paths::Paths;
 
 /// The internal option with which `heartbeat` runs itself to become the daemon.
 pub const DETACHED: &str = "--detached";
@@ -64,9 +64,9 @@ pub fn check_configuration(paths: &Paths, then: &str) -> Result<(), ExitCode> {
 
 fn report_invalid_configuration(found: &[Diagnostic], then: &str) -> ExitCode {
     for diagnostic in found.iter().filter(|d| d.severity >= Severity::Error) {
-        eprintln!("{}", check::render(diagnostic));
+        eprintln!("{}", systoled::diagnostics::render(diagnostic));
     }
-    eprintln!("heartbeat: {then}{}", crate::files::offer_to_fix(found));
+    eprintln!("heartbeat: {then}{}", systole_host::config_files::offer_to_fix(found));
     ExitCode::from(BAD_CONFIGURATION)
 }
 

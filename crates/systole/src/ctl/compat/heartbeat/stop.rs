@@ -1,13 +1,13 @@
 //! Stops the daemon and waits for it to exit, even if nothing reaps it (as in a container without an init process).
 
 use super::start;
-use crate::machine::manager::ServiceManager;
-use crate::machine::running;
-use crate::paths::Paths;
 use rustix::process::{Signal, pidfd_send_signal};
 use std::os::fd::{AsFd, OwnedFd};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::running;
+use systole_host::paths::Paths;
 use systole_sys::spawn::pidfd;
 use systole_sys::wait::{PollFd, PollFlags, poll};
 

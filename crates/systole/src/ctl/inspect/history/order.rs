@@ -1,9 +1,9 @@
 //! Merges the events of several nodes in causal order: an event follows all events that its node knew of at the time.
 //! Other events are ordered by timestamp, corrected for the current clock difference.
 
-use crate::protocol::{HistoryEntry, NodeHistory};
 use std::collections::BTreeMap;
 use systole_core::NodeName;
+use systole_protocol::{HistoryEntry, NodeHistory};
 
 /// One event in the merged history.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Tests the merging of histories from nodes whose clocks differ.
 #![allow(clippy::unwrap_used, clippy::panic)]
 use super::*;
-use crate::protocol::HistoryEntry;
+use systole_protocol::HistoryEntry;
 
 fn node(name: &str) -> NodeName {
     NodeName::new(name).unwrap()

@@ -2,17 +2,17 @@
 
 use super::{between, ms};
 use crate::ctl::status::describe_timeout;
-use crate::protocol::Finding;
-use crate::protocol::decision::{
-    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
-};
-use crate::text::clean;
-use crate::time::{LocalTimestamp, span};
-use crate::verdict::safeguards::is_unready_standby;
-use crate::verdict::{detection, group_problems};
 use std::fmt::Write as _;
 use systole_core::status::{GroupStatus, TimeoutReason};
 use systole_core::{ClaimState, ClusterStatus};
+use systole_protocol::Finding;
+use systole_protocol::decision::{
+    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
+};
+use systole_protocol::health::safeguards::is_unready_standby;
+use systole_protocol::health::{detection, group_problems};
+use systole_protocol::text::clean;
+use systole_protocol::time::{LocalTimestamp, span};
 
 /// The length limit for text received from the daemon.
 const LONG: usize = 1000;

@@ -2,14 +2,14 @@
 //! undone.
 
 use crate::ctl::client::{ClientError, ControlClient, Probes, TestNotifications};
-use crate::hands::drill::{DrillJournal, DrillUndo};
-use crate::paths::Paths;
-use crate::protocol::{ProbeOutcome, ProbedAddress};
-use crate::text::{clean, quoted};
 use anyhow::{Context, Result, anyhow, bail};
 use std::fmt;
 use std::time::{Duration, Instant};
 use systole_core::{ClusterRequest, NodeName};
+use systole_hands::control::drill::{DrillJournal, DrillUndo};
+use systole_host::paths::Paths;
+use systole_protocol::text::{clean, quoted};
+use systole_protocol::{ProbeOutcome, ProbedAddress};
 use systole_sys::signals::{Signal, SignalPipe};
 
 /// A database may take minutes to start.

@@ -11,9 +11,6 @@ use crate::ctl::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
 use crate::ctl::operate::switchover::report;
 use crate::ctl::output;
 use crate::ctl::status::keys::RotationStep;
-use crate::exit;
-use crate::files::keys::source;
-use crate::paths::Paths;
 use anyhow::{Context, Result, anyhow, bail};
 use std::io::{BufRead, IsTerminal, Read, Write};
 use std::path::PathBuf;
@@ -22,6 +19,9 @@ use std::time::{Duration, Instant};
 use systole_config::{AuthKey, KeyRotation, WitnessConfig};
 use systole_core::status::{KeyId, NodeStatus};
 use systole_core::{ClusterStatus, NodeName, NodeState};
+use systole_host::config_files::keys::source;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this delay, the command prints which node it is waiting for.
@@ -41,7 +41,7 @@ struct RotationRun<'a> {
 /// Runs `systole keys rotate`.
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     let end = Instant::now() + Duration::from_secs(arguments.wait.into());
-    let witness = match crate::files::load(paths).files.map(|files| files.configuration.witness) {
+    let witness = match systole_host::config_files::load(paths).files.map(|files| files.configuration.witness) {
         Ok(Some(WitnessConfig::Machine { name, .. })) => Some(name),
         _ => None,
     };

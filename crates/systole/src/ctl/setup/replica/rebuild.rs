@@ -3,11 +3,11 @@
 
 use super::{ConfiguredReplica, ReplicaError};
 use crate::ctl::client::{ControlClient, StatusQuery};
-use crate::paths::Paths;
-use crate::text::clean;
 use std::time::{Duration, Instant};
 use systole_core::replica::data::DetailKind;
 use systole_core::status::ReplicationStatus;
+use systole_host::paths::Paths;
+use systole_protocol::text::clean;
 
 const POLL: Duration = Duration::from_millis(100);
 /// The command stops waiting after this time without a step or a connection.

@@ -5,12 +5,12 @@
 
 use super::{ConfiguredReplica, ReplicaError};
 use crate::ctl::client::{ClientError, ControlClient};
-use crate::paths::Paths;
-use crate::state::grants;
-use crate::text::clean;
 use systole_core::quorum::vote::NodeIndex;
 use systole_core::replica::grant::WriteGrant;
 use systole_core::{ClusterSettings, NodeName};
+use systole_host::paths::Paths;
+use systole_host::state::grants;
+use systole_protocol::text::clean;
 
 pub(super) fn run(
     replica: &ConfiguredReplica,

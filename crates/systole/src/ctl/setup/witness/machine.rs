@@ -1,18 +1,18 @@
 //! `systole status` and `systole check` on a witness machine.
 
 use crate::ctl::output;
-use crate::exit;
-use crate::paths::Paths;
-use crate::protocol::WitnessedPairStatus;
-use crate::text::clean;
-use crate::time::span;
-use crate::verdict::{self, quorum};
-use crate::witness::configs::PairConfigs;
 use serde_json::json;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use systole_config::{Diagnostic, WitnessedCluster};
 use systole_core::status::WitnessedNode;
+use systole_host::paths::Paths;
+use systole_protocol::WitnessedPairStatus;
+use systole_protocol::exit;
+use systole_protocol::health::{self, quorum};
+use systole_protocol::text::clean;
+use systole_protocol::time::span;
+use systoled::witness::configs::PairConfigs;
 
 /// A node counts as unreachable after this time, which exceeds any usual heartbeat interval.
 const SILENT_MS: u64 = 10_000;
@@ -24,7 +24,7 @@ pub fn status(pairs: &[WitnessedPairStatus], json: bool) -> ExitCode {
     let code = if fine { 0 } else { exit::DEGRADED };
     if json {
         return output::print(
-            &format!("{:#}\n", json!({ "verdict": verdict::json_verdict(code), "exit": code, "witnessing": pairs })),
+            &format!("{:#}\n", json!({ "verdict": health::json_verdict(code), "exit": code, "witnessing": pairs })),
             code,
         );
     }

@@ -1,15 +1,15 @@
 //! `systole witness setup`: gives this node access to a witness store. A working setup is left unchanged.
 
 use super::{block_on, client};
-use crate::hands::folder::shell::{NEEDS_SHELL, Ssh};
-use crate::hands::folder::{StoreError, bucket, etcd};
-use crate::state::{DiskDirectory, StateStore, WriterProcess};
 use anyhow::{Context, Result, anyhow};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{IsTerminal, Read, Write, stdin};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use systole_config::{Configuration, StoreLocation, WitnessConfig};
+use systole_drivers::witness_store::shell::{NEEDS_SHELL, Ssh};
+use systole_drivers::witness_store::{StoreError, bucket, etcd};
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 
 /// The exit status of `ssh` when the login fails.
 const SSH_FAILED: i32 = 255;

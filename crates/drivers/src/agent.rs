@@ -1,0 +1,418 @@
+//! A common interface to the four kinds of service: scripts, OCF agents, systemd units and the built-in Apache driver.
+//! The executor handles ordering and retries.
+
+pub mod async_fd;
+pub mod capture;
+pub mod environment;
+mod names;
+pub mod ocf;
+pub mod orphans;
+pub mod preflight;
+pub mod process;
+pub mod script;
+pub mod systemd;
+mod timeouts;
+mod trust;
+
+use crate::native::apache::ApacheDriver;
+use crate::replica::ReplicaHandle;
+use environment::ScriptEnvironment;
+use process::{CallError, FinishedProcess, ProcessLock, describe_exit};
+use script::{ResourceScript, StatusConvention};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
+use systole_config::{Resource, ResourceKind, ServiceOptions};
+use systole_core::RetryLimit;
+use systole_host::machine::processes::LeftoverGroup;
+pub use timeouts::ActionTimeouts;
+use tokio::time::Instant;
+
+pub use trust::trusted;
+
+/// Names that identify a service as a web server.
+const WEB: [&str; 5] = ["apache", "httpd", "nginx", "lighttpd", "caddy"];
+
+/// The interval and timeout of a health check, and the grace period after a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CheckTiming {
+    pub period: Duration,
+    pub deadline: Duration,
+    pub settling: Duration,
+}
+
+/// The default interval between health checks. OCF metadata can override it.
+const PERIOD: Duration = Duration::from_secs(10);
+/// The stop timeout for a failed service. It is short because a hung process ignores SIGTERM while clients wait.
+const FAILED_STOP: Duration = Duration::from_secs(3);
+/// The default timeout of a health check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The default grace period in which a started service must pass its first health check.
+const START_GRACE: Duration = Duration::from_secs(10);
+
+/// The result of a service's `status` action.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AgentStatus {
+    Running,
+    /// The service is running, but reports a problem.
+    Degraded(String),
+    Stopped,
+    /// The status reports neither running nor stopped.
+    Inconclusive,
+    /// The service is starting, stopping, partly present or failed. Some of it may be running.
+    Partial(String),
+    /// The status action failed or timed out, for the given reason.
+    Unknown(String),
+    /// The script or agent is missing or may not be run, for the given reason.
+    Absent(String),
+}
+
+/// Why a start or a stop failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{why}")]
+pub struct ActionFailure {
+    /// The message, to be printed after the resource's name.
+    pub why: String,
+    /// Whether the action was killed from outside, for example by the OOM killer. That is not the service's fault.
+    pub killed: bool,
+}
+
+impl From<String> for ActionFailure {
+    fn from(why: String) -> ActionFailure {
+        ActionFailure { why, killed: false }
+    }
+}
+
+impl ActionFailure {
+    /// Describes an action that could not be run to completion.
+    pub fn of(action: AgentAction, why: &CallError) -> ActionFailure {
+        let killed = matches!(why, CallError::Ended { status, .. } if process::was_killed(*status));
+        ActionFailure { why: format!("{} failed: {why}", action.word()), killed }
+    }
+}
+
+/// An action that an agent performs on its service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AgentAction {
+    Start,
+    Stop,
+    Status,
+}
+
+impl AgentAction {
+    /// Returns the action as a script argument.
+    pub fn word(self) -> &'static str {
+        match self {
+            AgentAction::Start => "start",
+            AgentAction::Stop => "stop",
+            AgentAction::Status => "status",
+        }
+    }
+
+    fn limit(self, limits: &ActionTimeouts) -> Duration {
+        match self {
+            AgentAction::Start => limits.start,
+            AgentAction::Stop => limits.stop,
+            AgentAction::Status => limits.monitor,
+        }
+    }
+}
+
+/// The result of a successful action: output for the debug log, and a process group to kill if a later stop fails.
+#[derive(Debug, Default)]
+pub struct ActionOutput {
+    pub output: String,
+    pub left: Option<LeftoverGroup>,
+}
+
+/// A resource and how to run it.
+#[derive(Debug)]
+pub struct ServiceAgent {
+    /// The resource as written in haresources.
+    pub word: String,
+    kind: AgentKind,
+    /// Timeouts that replace the defaults for this kind of agent.
+    limits: Option<ActionTimeouts>,
+    /// The settings for this service, which take precedence.
+    own: ServiceOptions,
+    /// The settings for all services.
+    usual: ServiceOptions,
+    /// The local replica, if the service's data is replicated.
+    pub copy: Option<ReplicaHandle>,
+    seen_stopped: AtomicBool,
+}
+
+#[derive(Debug)]
+enum AgentKind {
+    Script(ResourceScript),
+    Ocf(ocf::OcfAgent),
+    Systemd(systemd::SystemdUnit),
+    Apache(Box<ApacheDriver>),
+}
+
+impl ServiceAgent {
+    /// Creates the agent for a resource. Returns `None` for addresses and `MailTo`.
+    pub fn new(
+        resource: &Resource,
+        group: &str,
+        environment: &Arc<ScriptEnvironment>,
+        bus: &systemd::SystemdBus,
+    ) -> Option<ServiceAgent> {
+        let environment = Arc::clone(environment);
+        let script = |path: &std::path::PathBuf, arguments: &[String], contract| {
+            AgentKind::Script(ResourceScript::new(path.clone(), arguments.to_vec(), Arc::clone(&environment), contract))
+        };
+        let kind = match &resource.kind {
+            ResourceKind::Address | ResourceKind::MailTo => return None,
+            ResourceKind::ResourceD { path } if resource.replica_script.is_some() => {
+                script(path, &resource.arguments, StatusConvention::Replica)
+            }
+            ResourceKind::ResourceD { path } => script(path, &resource.arguments, StatusConvention::ResourceD),
+            ResourceKind::Lsb { path } => script(path, &[], StatusConvention::Lsb),
+            ResourceKind::Systemd { unit } => AgentKind::Systemd(systemd::SystemdUnit::new(unit, bus.clone())),
+            ResourceKind::Apache => AgentKind::Apache(Box::new(ApacheDriver::new(&resource.arguments))),
+            ResourceKind::Ocf { provider, agent } => {
+                AgentKind::Ocf(ocf::OcfAgent::new(provider, agent, resource, group, environment))
+            }
+        };
+        Some(ServiceAgent {
+            word: resource.word.clone(),
+            kind,
+            limits: None,
+            own: resource.watching.clone(),
+            usual: ServiceOptions::default(),
+            copy: None,
+            seen_stopped: AtomicBool::new(false),
+        })
+    }
+
+    /// Applies the settings for all services (`usual`), the group's failure limit, which also counts restarts by
+    /// systemd, and optional replacements for the default timeouts.
+    #[must_use]
+    pub fn configured(
+        mut self,
+        usual: &ServiceOptions,
+        retries: RetryLimit,
+        limits: Option<ActionTimeouts>,
+    ) -> ServiceAgent {
+        if let AgentKind::Systemd(unit) = &mut self.kind {
+            unit.allow(retries);
+        }
+        ServiceAgent { usual: usual.clone(), limits, ..self }
+    }
+
+    /// Preloads OCF metadata or Apache's settings, so that a failover need not wait for them.
+    pub async fn prepare(&self) {
+        match &self.kind {
+            AgentKind::Ocf(ocf) => ocf.prepare().await,
+            AgentKind::Apache(apache) => apache.prepare().await,
+            AgentKind::Script(_) | AgentKind::Systemd(_) => {}
+        }
+    }
+
+    /// Whether a standard (OCF) defines the meaning of the agent's status.
+    pub fn status_is_exact(&self) -> bool {
+        matches!(self.kind, AgentKind::Ocf(_))
+    }
+
+    /// Whether the status is meaningful. A script must have reported running or stopped at least once.
+    pub fn has_usable_status(&self) -> bool {
+        match &self.kind {
+            AgentKind::Script(script) => script.answers(),
+            AgentKind::Ocf(_) | AgentKind::Systemd(_) | AgentKind::Apache(_) => true,
+        }
+    }
+
+    /// Stops calling `status` on a script that does not implement it.
+    pub fn disable_status(&self) {
+        if let AgentKind::Script(script) = &self.kind {
+            script.disable_status();
+        }
+    }
+
+    /// Whether a successful start needs no verification. A oneshot unit is inactive after a successful start.
+    pub fn proves_its_start(&self) -> bool {
+        matches!(self.kind, AgentKind::Apache(_) | AgentKind::Systemd(_))
+    }
+
+    /// Whether a script's start succeeded but left nothing running. Always false if a custom health check replaces the
+    /// script's status.
+    pub async fn exited_after_start(&self, turn: &ProcessLock) -> bool {
+        let counts = self.is_monitored() && matches!(self.own.check, None | Some(CheckSpec::Unit));
+        match &self.kind {
+            AgentKind::Script(script) if counts => script.exited_after_start(&self.limits().await, turn).await,
+            _ => false,
+        }
+    }
+
+    /// Returns the command line of an action, for the log.
+    pub fn command(&self, action: AgentAction) -> String {
+        match &self.kind {
+            AgentKind::Script(script) => {
+                let words = std::iter::once(script.path.display().to_string()).chain(script.arguments.iter().cloned());
+                words.chain([action.word().to_owned()]).collect::<Vec<_>>().join(" ")
+            }
+            AgentKind::Ocf(_) | AgentKind::Systemd(_) | AgentKind::Apache(_) => {
+                format!("{} {}", self.word, action.word())
+            }
+        }
+    }
+
+    /// Waits until the main process or unit exits, and returns the reason. Never returns for scripts and OCF agents. A
+    /// unit's state changes go to `tell`.
+    pub async fn wait_for_exit(&self, tell: systemd::StateCallback<'_>) -> String {
+        match &self.kind {
+            AgentKind::Apache(apache) => apache.ended().await,
+            AgentKind::Systemd(unit) => unit.wait_for_exit(self.status_limit().await, tell).await,
+            AgentKind::Script(_) | AgentKind::Ocf(_) => std::future::pending().await,
+        }
+    }
+
+    /// Whether the service also runs on the standby nodes.
+    pub fn is_warm(&self) -> bool {
+        self.own.warm == Some(true)
+    }
+
+    /// Whether the service is monitored, as it is unless `monitor off` is set.
+    pub fn is_monitored(&self) -> bool {
+        self.own.monitor.or(self.usual.monitor) != Some(MonitorInterval::Off)
+    }
+
+    /// Returns the interval for polling `status`, or `None` if exit events or a custom health check replace polling.
+    pub async fn interval(&self) -> Option<Duration> {
+        if !matches!(self.own.check, None | Some(CheckSpec::Unit)) {
+            return None;
+        }
+        let stated = match &self.kind {
+            AgentKind::Apache(_) | AgentKind::Systemd(_) => return None,
+            AgentKind::Script(_) => None,
+            AgentKind::Ocf(ocf) => ocf.interval().await,
+        };
+        Some(period(self.own.monitor).or(stated).or(period(self.usual.monitor)).unwrap_or(PERIOD))
+    }
+
+    /// Returns the custom health check and its expected response, if configured.
+    pub fn check(&self) -> (Option<&CheckSpec>, Option<&ExpectedResponse>) {
+        (self.own.check.as_ref(), self.own.expect.as_ref())
+    }
+
+    /// Whether a failed stop is treated as a success.
+    pub fn ignores_failed_stops(&self) -> bool {
+        self.own.stop_fail.or(self.usual.stop_fail) == Some(StopFail::Ignore)
+    }
+
+    /// Returns the timeout of the status action.
+    pub async fn status_limit(&self) -> Duration {
+        self.limits().await.monitor
+    }
+
+    /// Returns the timing of the service's health check.
+    pub fn check_timing(&self) -> CheckTiming {
+        let monitor = self.own.monitor.or(self.usual.monitor);
+        let deadline = self.own.timeout.or(self.usual.timeout).unwrap_or(CHECK_TIMEOUT);
+        CheckTiming {
+            period: period(monitor).unwrap_or(PERIOD),
+            deadline,
+            settling: self.own.start.unwrap_or(START_GRACE),
+        }
+    }
+
+    /// Returns a web server's bind address, if it has a specific one, and its port. They come from Apache's
+    /// configuration, or are guessed from the service's name.
+    pub async fn web(&self) -> Option<(Option<IpAddr>, u16)> {
+        if let AgentKind::Apache(apache) = &self.kind {
+            let address = apache.listen().await?;
+            let any = address.ip().is_loopback();
+            return Some(((!any).then_some(address.ip()), address.port()));
+        }
+        WEB.iter().any(|name| self.word.contains(name)).then_some((None, 80))
+    }
+
+    /// Returns the shorter stop timeout that applies after a failure, if Systole can kill the service itself.
+    pub fn stop_timeout_after_failure(&self) -> Option<Duration> {
+        matches!(self.kind, AgentKind::Apache(_)).then_some(FAILED_STOP)
+    }
+
+    /// Returns the total timeout for all stop attempts.
+    pub async fn stop_limit(&self) -> Duration {
+        self.limits().await.stop
+    }
+
+    /// Queries the service's state, and passes it on to its replica, if any.
+    pub async fn status(&self, turn: &ProcessLock) -> AgentStatus {
+        let limits = self.limits().await;
+        let state = match &self.kind {
+            AgentKind::Script(script) => script.status(&limits, turn).await,
+            AgentKind::Ocf(ocf) => ocf.status(&limits, turn).await,
+            AgentKind::Systemd(unit) => unit.status(&limits).await,
+            AgentKind::Apache(apache) => apache.status().await,
+        };
+        if let (Some(copy), AgentStatus::Running | AgentStatus::Stopped) = (&self.copy, &state) {
+            copy.set_primary(state == AgentStatus::Running);
+        }
+        self.seen_stopped.fetch_or(state == AgentStatus::Stopped, Relaxed);
+        state
+    }
+
+    /// Whether its status is known to be able to report "stopped".
+    pub fn was_seen_stopped(&self) -> bool {
+        !matches!(self.kind, AgentKind::Script(_)) || self.seen_stopped.load(Relaxed)
+    }
+
+    /// Starts the service.
+    ///
+    /// # Errors
+    /// Fails if the agent reports failure, cannot be run or times out.
+    pub async fn start(&self, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+        self.act(AgentAction::Start, self.limits().await, turn).await
+    }
+
+    /// Makes one attempt to stop the service, with the timeout `within`.
+    pub async fn stop(&self, within: Duration, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+        self.act(AgentAction::Stop, ActionTimeouts { stop: within, ..self.limits().await }, turn).await
+    }
+
+    async fn act(
+        &self,
+        action: AgentAction,
+        limits: ActionTimeouts,
+        turn: &ProcessLock,
+    ) -> Result<ActionOutput, ActionFailure> {
+        let _busy = match &self.copy {
+            Some(copy) => Some(copy.hold().await),
+            None => None,
+        };
+        let begun = Instant::now();
+        let done = match &self.kind {
+            AgentKind::Script(script) => script.act(action, &limits, turn).await,
+            AgentKind::Ocf(ocf) => ocf.act(action, &limits, turn).await,
+            AgentKind::Systemd(unit) => unit.act(action, &limits).await,
+            AgentKind::Apache(apache) if action == AgentAction::Stop => apache.stop(limits.stop).await,
+            AgentKind::Apache(apache) => apache.start(limits.start, turn).await,
+        };
+        self.copy.iter().for_each(|copy| copy.set_primary(action == AgentAction::Start && done.is_ok()));
+        match done {
+            Err(why) if begun.elapsed() >= action.limit(&limits) => Err(self.with_timeout_advice(action, why).await),
+            done => done,
+        }
+    }
+}
+
+fn period(monitor: Option<MonitorInterval>) -> Option<Duration> {
+    match monitor {
+        Some(MonitorInterval::Every(period)) => Some(period),
+        Some(MonitorInterval::Off) | None => None,
+    }
+}
+
+/// Start and stop are judged by the exit code alone.
+fn judge(action: AgentAction, finished: FinishedProcess) -> Result<ActionOutput, ActionFailure> {
+    if finished.status.success() {
+        return Ok(ActionOutput { output: finished.output.last_lines(), left: finished.left });
+    }
+    let words = describe_exit(finished.status);
+    let why = format!("{} failed with {words}{}", action.word(), finished.output.error_suffix());
+    Err(ActionFailure { why, killed: process::was_killed(finished.status) })
+}

@@ -1,0 +1,88 @@
+//! Kills agent processes that survived a killed daemon. Otherwise a new start would run beside the old one, and one of
+//! them would fail. Daemons that a completed start left running are not affected.
+
+use rustix::process::{Pid, Signal};
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use systole_host::machine::processes;
+use systole_host::machine::processes::ProcessStat;
+
+/// A subdirectory of the run directory with one file per running agent, named by pid and holding its start time.
+const PLACE: &str = "agents";
+
+static RUNNING: OnceLock<PathBuf> = OnceLock::new();
+
+/// Kills the agents of the previous incarnation, and starts recording those of this one.
+pub fn kill_previous(run_dir: &Path) {
+    if RUNNING.get().is_some() {
+        // The recorded agents belong to this incarnation.
+        return;
+    }
+    let place = run_dir.join(PLACE);
+    // If this fails, agents still run but are not recorded.
+    let _ = std::fs::create_dir(&place);
+    kill_recorded(&place);
+    let _ = RUNNING.set(place);
+}
+
+fn kill_recorded(place: &Path) {
+    for file in std::fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.path()) {
+        let pid = file.file_name().and_then(|name| name.to_str()?.parse().ok());
+        let same = |kin: &ProcessStat| std::fs::read_to_string(&file).is_ok_and(|text| text == kin.started.to_string());
+        if let Some(leader) = pid.and_then(ProcessStat::of).filter(same).and_then(|kin| Pid::from_raw(kin.pid)) {
+            processes::signal(leader, Signal::KILL);
+        }
+        let _ = std::fs::remove_file(&file);
+    }
+}
+
+/// The record of a running agent, removed on drop.
+#[derive(Debug)]
+pub struct AgentPidFile(Option<PathBuf>);
+
+impl AgentPidFile {
+    /// Records the leader of a process group. Errors are ignored.
+    pub fn new(leader: Option<Pid>) -> AgentPidFile {
+        let file =
+            RUNNING.get().zip(leader.and_then(|pid| ProcessStat::of(pid.as_raw_pid()))).and_then(|(place, kin)| {
+                let file = place.join(kin.pid.to_string());
+                std::fs::write(&file, kin.started.to_string()).ok().map(|()| file)
+            });
+        AgentPidFile(file)
+    }
+}
+
+impl Drop for AgentPidFile {
+    fn drop(&mut self) {
+        if let Some(file) = &self.0 {
+            let _ = std::fs::remove_file(file);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+    use std::process::{Command, Stdio};
+
+    #[test]
+    fn orphans_are_killed_but_reused_pids_are_not() {
+        let room = tempfile::tempdir().unwrap();
+        // A process left by a failed test must not keep the test runner's output open.
+        let mut sleep = Command::new("sleep");
+        sleep.arg("1000").process_group(0).stdout(Stdio::null()).stderr(Stdio::null());
+        let mut sleepers = [(); 2].map(|()| sleep.spawn().unwrap());
+        for (sleeper, late) in sleepers.iter().zip([0, 1]) {
+            let kin = ProcessStat::of(i32::try_from(sleeper.id()).unwrap()).unwrap();
+            std::fs::write(room.path().join(kin.pid.to_string()), (kin.started + late).to_string()).unwrap();
+        }
+        kill_recorded(room.path());
+        assert_eq!(sleepers[0].wait().unwrap().signal(), Some(Signal::KILL.as_raw()));
+        assert!(sleepers[1].try_wait().unwrap().is_none(), "its number is used again by another one");
+        assert_eq!(std::fs::read_dir(room.path()).unwrap().count(), 0);
+        sleepers[1].kill().unwrap();
+        sleepers[1].wait().unwrap();
+    }
+}

@@ -1,0 +1,368 @@
+//! Runs a program in its own process group, with a clean environment, a timeout and bounded output.
+//!
+//! A separate task supervises each process, because a newer job may cancel the caller at any time. The task then kills
+//! the process and its descendants, and holds the group's lock until they have exited. So the next job never overlaps
+//! with the previous one.
+
+use crate::agent::capture::OutputCapture;
+use crate::agent::environment::PATH;
+use crate::agent::orphans::AgentPidFile;
+use crate::agent::trusted;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal};
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+use systole_host::machine::processes;
+use systole_host::machine::processes::LeftoverGroup;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe::Receiver;
+use tokio::process::{Child, Command};
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
+use tokio::time::timeout;
+
+/// How long to wait for an exit after SIGKILL. Only a process stuck in the kernel takes longer.
+pub const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before retrying a spawn that failed for lack of resources.
+const SPAWN_RETRY: Duration = Duration::from_millis(200);
+
+/// A lock that lets only one agent process of a group run at a time.
+#[derive(Debug, Clone, Default)]
+pub struct ProcessLock(Arc<Mutex<()>>);
+
+impl ProcessLock {
+    /// Waits until no agent process of the group is running.
+    pub async fn wait(&self) {
+        drop(self.0.lock().await);
+    }
+}
+
+/// Receives the output of a process in pieces, while it runs.
+pub type OutputTap = Box<dyn FnMut(&[u8]) + Send>;
+
+/// A program to run, with its arguments, environment and timeout.
+#[derive(Debug, Clone)]
+pub struct ProgramCall {
+    pub program: PathBuf,
+    pub arguments: Vec<OsString>,
+    /// The whole environment; nothing is inherited.
+    pub environment: Vec<(String, String)>,
+    /// The timeout after which the whole process group is killed.
+    pub deadline: Duration,
+}
+
+/// A process that ended by itself.
+#[derive(Debug)]
+pub struct FinishedProcess {
+    pub status: ExitStatus,
+    pub output: OutputCapture,
+    /// Surviving members of the process group, such as a daemon that the program started.
+    pub left: Option<LeftoverGroup>,
+}
+
+/// The reason why a program did not run to completion.
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("cannot run {program}: {error}")]
+    Spawn { program: String, error: std::io::Error },
+    #[error("{program} timed out after {after:?} and was killed{}", .output.error_suffix())]
+    Deadline { program: String, after: Duration, output: OutputCapture },
+    #[error("{program} exited during start-up with {}{}", describe_exit(*status), .output.error_suffix())]
+    Ended { program: String, status: ExitStatus, output: OutputCapture },
+    #[error("waiting for {program} failed: {error}")]
+    Wait { program: String, error: std::io::Error },
+}
+
+/// A program that ran and reported failure.
+#[derive(Debug, thiserror::Error)]
+#[error("{program} failed with {}{output}", describe_exit(*status))]
+pub struct ExitFailure {
+    program: String,
+    status: ExitStatus,
+    output: String,
+}
+
+impl FinishedProcess {
+    /// Describes this run of `program` as a failure, with its last lines of output.
+    pub fn failure(&self, program: impl std::fmt::Display) -> ExitFailure {
+        ExitFailure { program: program.to_string(), status: self.status, output: self.output.error_suffix() }
+    }
+}
+
+impl CallError {
+    /// Whether the program is missing or may not be run, and so cannot have had any effect.
+    pub fn is_absent(&self) -> bool {
+        use std::io::ErrorKind::{NotFound, PermissionDenied};
+        matches!(self, CallError::Spawn { error, .. } if matches!(error.kind(), NotFound | PermissionDenied))
+    }
+}
+
+impl ProgramCall {
+    /// Creates a call whose environment has only `PATH` and `LANG`.
+    pub fn plain(
+        program: PathBuf,
+        arguments: impl IntoIterator<Item: Into<OsString>>,
+        deadline: Duration,
+    ) -> ProgramCall {
+        let environment = vec![("PATH".to_owned(), PATH.to_owned()), ("LANG".to_owned(), "C".to_owned())];
+        ProgramCall { program, arguments: arguments.into_iter().map(Into::into).collect(), environment, deadline }
+    }
+
+    /// Runs the program to completion. A non-zero exit code is not an error. Dropping the future kills the process and
+    /// all its descendants.
+    pub async fn run(self, turn: &ProcessLock) -> Result<FinishedProcess, CallError> {
+        self.run_tapped(turn, None).await
+    }
+
+    /// Like [`ProgramCall::run`]. The tap may miss what the process prints just before it ends.
+    pub async fn run_tapped(self, turn: &ProcessLock, tap: Option<OutputTap>) -> Result<FinishedProcess, CallError> {
+        let attend = |mut process: SupervisedProcess, mut tell| async move {
+            process.tap = tap;
+            let _noted = AgentPidFile::new(process.group);
+            let ended = process.wait(std::future::pending::<Infallible>(), &mut tell).await;
+            let finished = ended.map(|WaitOutcome::Exit(status, output)| {
+                let left = process.group.and_then(LeftoverGroup::find);
+                keep_open(process.pipe);
+                FinishedProcess { status, output, left }
+            });
+            drop(process.turn);
+            let _ = tell.send(finished);
+        };
+        self.in_task(turn, attend).await
+    }
+
+    /// Starts a service that stays in the foreground, and returns when `ready` does, which is given its process id. Dropping the
+    /// future before that kills the service. After that it is only reaped when it ends.
+    pub async fn run_until<R>(
+        self,
+        turn: &ProcessLock,
+        ready: impl FnOnce(i32) -> R + Send + 'static,
+    ) -> Result<(), CallError>
+    where
+        R: Future<Output = ()> + Send + 'static,
+    {
+        let attend = |mut process: SupervisedProcess, mut tell| async move {
+            let result = process.wait(ready(Pid::as_raw(process.group)), &mut tell).await.and_then(|end| match end {
+                WaitOutcome::Ready(()) => Ok(()),
+                WaitOutcome::Exit(status, output) => Err(CallError::Ended { program: process.program, status, output }),
+            });
+            drop(process.turn);
+            // The caller was cancelled just as the service became ready, so kill the service.
+            if let Err(Ok(())) = tell.send(result) {
+                kill_and_reap(&mut process.child).await;
+            }
+            keep_open(process.pipe);
+            let _ = process.child.wait().await;
+        };
+        self.in_task(turn, attend).await
+    }
+
+    async fn in_task<T: Send + 'static, F: Future<Output = ()> + Send>(
+        self,
+        turn: &ProcessLock,
+        attend: impl FnOnce(SupervisedProcess, ResultSender<T>) -> F + Send + 'static,
+    ) -> Result<T, CallError> {
+        let turn = Arc::clone(&turn.0).lock_owned().await;
+        let (program, (tell, told)) = (self.program.display().to_string(), oneshot::channel());
+        tokio::spawn(async move {
+            if let Some((process, tell)) = self.begin(turn, tell).await {
+                attend(process, tell).await;
+            }
+        });
+        told.await
+            .map_err(|_| CallError::Wait { program, error: std::io::Error::other("its supervising task ended") })?
+    }
+
+    /// Spawns the process on a blocking thread, because the program's file system may hang. A process that appears
+    /// after the timeout is killed; the group's lock is held for up to `KILL_TIMEOUT` to wait for it.
+    async fn begin<T>(
+        self,
+        turn: OwnedMutexGuard<()>,
+        mut tell: ResultSender<T>,
+    ) -> Option<(SupervisedProcess, ResultSender<T>)> {
+        let (program, deadline) = (self.program.display().to_string(), self.deadline);
+        let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
+        let error = tokio::select! {
+            started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
+                Ok((child, pipe)) => {
+                    return Some((SupervisedProcess { group: group_of(&child), child, pipe, program, deadline, turn, tap: None }, tell));
+                }
+                Err(error) => {
+                    drop(turn);
+                    let _ = tell.send(Err(CallError::Spawn { program, error }));
+                    return None;
+                }
+            },
+            () = tokio::time::sleep(deadline) => "its file system is not responding",
+            () = tell.closed() => "cancelled",
+        };
+        let error = std::io::Error::new(std::io::ErrorKind::TimedOut, error);
+        let _ = tell.send(Err(CallError::Spawn { program, error }));
+        let mut late = Box::pin(async move {
+            if let Ok(Ok((mut child, _))) = starting.await {
+                kill_and_reap(&mut child).await;
+            }
+        });
+        // The file system may hang for ever, and the group's next job must not.
+        if timeout(KILL_TIMEOUT, &mut late).await.is_err() {
+            tokio::spawn(late);
+        }
+        drop(turn);
+        None
+    }
+
+    /// Spawns the process, retrying until the timeout while processes, memory or descriptors are exhausted.
+    fn spawn_in_time(&self) -> std::io::Result<(Child, Receiver)> {
+        let (begun, full) = (std::time::Instant::now(), [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE]);
+        loop {
+            match self.spawn() {
+                Err(error)
+                    if full.map(Errno::raw_os_error).contains(&error.raw_os_error().unwrap_or_default())
+                        && begun.elapsed() + SPAWN_RETRY < self.deadline =>
+                {
+                    std::thread::sleep(SPAWN_RETRY);
+                }
+                started => return started,
+            }
+        }
+    }
+
+    fn spawn(&self) -> std::io::Result<(Child, Receiver)> {
+        trusted(&self.program)?;
+        let (read, write) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
+        // Only the read end is non-blocking: the agent must never get EAGAIN.
+        rustix::io::ioctl_fionbio(&read, true)?;
+        let pipe = Receiver::from_owned_fd(read)?;
+        // `command` owns both write ends. It must be dropped on return, or the pipe would never close.
+        let mut command = Command::new(&self.program);
+        command.args(&self.arguments).env_clear().current_dir("/").process_group(0);
+        command.envs(self.environment.iter().map(|(name, value)| (name, value)));
+        command.stdin(Stdio::null()).stdout(write.try_clone()?).stderr(write);
+        Ok((command.spawn()?, pipe))
+    }
+}
+
+type ResultSender<T> = oneshot::Sender<Result<T, CallError>>;
+
+/// A running process and the group lock that it holds.
+struct SupervisedProcess {
+    child: Child,
+    group: Option<Pid>,
+    pipe: Receiver,
+    program: String,
+    deadline: Duration,
+    turn: OwnedMutexGuard<()>,
+    tap: Option<OutputTap>,
+}
+
+enum WaitOutcome<R> {
+    Ready(R),
+    Exit(ExitStatus, OutputCapture),
+}
+
+impl SupervisedProcess {
+    /// Waits for the process to exit or for `ready`. Kills it on timeout, or if the caller is cancelled.
+    async fn wait<R, T>(
+        &mut self,
+        ready: impl Future<Output = R>,
+        tell: &mut ResultSender<T>,
+    ) -> Result<WaitOutcome<R>, CallError> {
+        let (program, mut output) = (self.program.clone(), OutputCapture::default());
+        let take = |bytes: &[u8]| {
+            output.push(bytes);
+            if let Some(tap) = &mut self.tap {
+                tap(bytes);
+            }
+        };
+        let exit = tokio::select! {
+            biased;
+            () = tell.closed() => None,
+            // An agent that floods its pipe exhausts the task's cooperative budget, but `timeout` still fires.
+            exit = timeout(self.deadline, watch(&mut self.child, &mut self.pipe, take)) => exit.ok(),
+            ready = ready => return Ok(WaitOutcome::Ready(ready)),
+        };
+        if exit.is_none() {
+            kill_and_reap(&mut self.child).await;
+        }
+        drain_now(&self.pipe, &mut output);
+        match exit {
+            Some(Ok(status)) => Ok(WaitOutcome::Exit(status, output)),
+            Some(Err(error)) => Err(CallError::Wait { program, error }),
+            None => Err(CallError::Deadline { program, after: self.deadline, output }),
+        }
+    }
+}
+
+fn group_of(child: &Child) -> Option<Pid> {
+    child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw)
+}
+
+/// Reads output until the process exits. Does not wait for EOF, because a daemon may have inherited the pipe.
+async fn watch(child: &mut Child, pipe: &mut Receiver, mut take: impl FnMut(&[u8])) -> std::io::Result<ExitStatus> {
+    let mut buffer = [0u8; 16 * 1024];
+    let mut open = true;
+    loop {
+        tokio::select! {
+            status = child.wait() => return status,
+            read = pipe.read(&mut buffer), if open => match read {
+                Ok(0) | Err(_) => open = false,
+                Ok(count) => take(buffer.get(..count).unwrap_or_default()),
+            },
+        }
+    }
+}
+
+/// Reads buffered output without waiting. The amount is bounded because a daemon may keep writing.
+fn drain_now(pipe: &Receiver, output: &mut OutputCapture) {
+    let mut buffer = [0u8; 16 * 1024];
+    for _ in 0..8 {
+        match pipe.try_read(&mut buffer) {
+            Ok(count) if count > 0 => output.push(buffer.get(..count).unwrap_or_default()),
+            _ => break,
+        }
+    }
+}
+
+/// Keeps draining a pipe that a started daemon has inherited, so that the daemon neither blocks nor gets SIGPIPE. A
+/// separate `cat` does this, because the daemon may outlive Systole.
+fn keep_open(pipe: Receiver) {
+    // Usually no writer is left.
+    if rustix::io::read(&pipe, &mut [0]).is_ok_and(|count| count == 0) {
+        return;
+    }
+    let Ok(pipe) = pipe.into_blocking_fd() else { return };
+    let mut reader = Command::new("/bin/cat");
+    reader.env_clear().current_dir("/").process_group(0).stdin(pipe).stdout(Stdio::null()).stderr(Stdio::null());
+    let _ = reader.spawn();
+}
+
+async fn kill_and_reap(child: &mut Child) {
+    if let Some(group) = group_of(child) {
+        processes::signal(group, Signal::KILL);
+    }
+    let _ = child.start_kill();
+    let _ = timeout(KILL_TIMEOUT, child.wait()).await;
+}
+
+/// Whether the process was killed by a signal from outside, as opposed to a crash such as SIGSEGV.
+pub fn was_killed(status: ExitStatus) -> bool {
+    use std::os::unix::process::ExitStatusExt;
+    let from_outside = [Signal::KILL, Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT].map(Signal::as_raw);
+    status.signal().is_some_and(|signal| from_outside.contains(&signal))
+}
+
+/// Formats an exit status to follow "failed with": `exit code 1` or `signal 9`.
+pub fn describe_exit(status: ExitStatus) -> String {
+    use std::os::unix::process::ExitStatusExt;
+    match (status.code(), status.signal()) {
+        (Some(code), _) => format!("exit code {code}"),
+        (None, Some(signal)) => format!("signal {signal}"),
+        (None, None) => "an unknown exit status".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

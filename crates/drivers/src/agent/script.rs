@@ -1,0 +1,263 @@
+//! Runs Heartbeat resource scripts (`resource.d`) and LSB init scripts, and tracks how reliable their `status` is. See
+//! status_output.rs for parsing its output.
+
+mod status_output;
+
+use super::environment::ScriptEnvironment;
+use super::process::{CallError, FinishedProcess, ProcessLock, ProgramCall, describe_exit};
+use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus, judge};
+use crate::task::Locked;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+use systole_host::machine::processes::{OrphanProcesses, process_snapshot};
+use systole_host::machine::scripts::calls_systemctl;
+use systole_host::machine::scripts::lacks_status_action;
+use tokio::time::Instant;
+
+/// How long a daemon may take to exit after finding an error in its configuration.
+const DYING: Duration = Duration::from_secs(2);
+/// The polling interval while waiting for that exit.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often "stopped" is believed after a start that left no process: for one start and its retry. After that the peer
+/// has had its attempt too.
+const DENIALS: u32 = 2;
+/// The exit code of `status` that the LSB defines as "unknown".
+const STATUS_UNKNOWN: i32 = 4;
+
+/// A script with the arguments that precede the action.
+#[derive(Debug)]
+pub struct ResourceScript {
+    pub path: PathBuf,
+    pub arguments: Vec<String>,
+    pub environment: Arc<ScriptEnvironment>,
+    contract: StatusConvention,
+    /// Whether `status` has ever reported running or stopped.
+    answers: AtomicBool,
+    /// Whether the service was started here or reported running.
+    runs: AtomicBool,
+    /// Whether an exit code has ever meant "stopped", which makes exit code 0 meaningful.
+    codes: AtomicBool,
+    /// Whether the last status was inconclusive.
+    inconclusive: AtomicBool,
+    /// Whether calls to `status` are disabled.
+    status_disabled: AtomicBool,
+    /// The exit code of the last status if both its output and its code meant "stopped", otherwise 0.
+    stopped_code: AtomicI32,
+    /// The processes that the last start may have created.
+    left: Locked<Option<OrphanProcesses>>,
+    /// The number of consecutive starts that left no process and were followed by "stopped".
+    denials: AtomicU32,
+}
+
+/// The convention by which a script's `status` is interpreted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StatusConvention {
+    /// Heartbeat's convention: the output decides.
+    ResourceD,
+    /// Like Heartbeat's, but exit code 4 means that the service hangs or cannot be asked. It may still be the primary.
+    Replica,
+    /// The Linux Standard Base: the exit code decides, or the output if the script does not use exit codes.
+    Lsb,
+}
+
+impl ResourceScript {
+    /// Creates a script whose `status` has not been tried yet.
+    pub fn new(
+        path: PathBuf,
+        arguments: Vec<String>,
+        environment: Arc<ScriptEnvironment>,
+        contract: StatusConvention,
+    ) -> ResourceScript {
+        let (answers, runs, codes, empty, alone) = Default::default();
+        let (denies, left, denials) = Default::default();
+        ResourceScript {
+            path,
+            arguments,
+            environment,
+            contract,
+            answers,
+            runs,
+            codes,
+            inconclusive: empty,
+            status_disabled: alone,
+            stopped_code: denies,
+            left,
+            denials,
+        }
+    }
+
+    /// Runs `status`, unless the script does not implement it. Such a script might perform its action instead.
+    pub async fn status(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> AgentStatus {
+        if self.status_disabled.load(Relaxed) {
+            return AgentStatus::Inconclusive;
+        }
+        match self.cannot_answer(limits).await {
+            Some(false) => {}
+            Some(true) => return AgentStatus::Inconclusive,
+            None => {
+                return AgentStatus::Unknown("status failed: the script's file system is not responding".to_owned());
+            }
+        }
+        let mut answer = self.run(AgentAction::Status, &[], limits, turn).await;
+        // Debian's init scripts redirect to systemd, which may not know the real state.
+        if answer.as_ref().is_ok_and(|finished| status_output::is_uninformative(&finished.output.text())) {
+            answer = self.run(AgentAction::Status, &[("SYSTEMCTL_SKIP_REDIRECT", "1")], limits, turn).await;
+        }
+        let state = match answer {
+            Ok(finished) => self.read(&finished),
+            // Like Heartbeat, treat a missing script as having nothing to stop.
+            Err(error) if error.is_absent() => AgentStatus::Absent(error.to_string()),
+            Err(error) => AgentStatus::Unknown(format!("status failed: {error}")),
+        };
+        self.answers.fetch_or(matches!(state, AgentStatus::Running | AgentStatus::Stopped), Relaxed);
+        if state == AgentStatus::Running {
+            self.runs.store(true, Relaxed);
+            self.denials.store(0, Relaxed);
+        }
+        self.inconclusive.store(state == AgentStatus::Inconclusive, Relaxed);
+        state
+    }
+
+    /// Checks whether the script lacks `status`. Uses a blocking thread, and returns `None` if the file system hangs.
+    async fn cannot_answer(&self, limits: &ActionTimeouts) -> Option<bool> {
+        let path = self.path.clone();
+        let look = tokio::task::spawn_blocking(move || lacks_status_action(&path));
+        tokio::time::timeout(limits.monitor, look).await.ok().map(Result::unwrap_or_default)
+    }
+
+    fn read(&self, finished: &FinishedProcess) -> AgentStatus {
+        let Some(code) = finished.status.code() else {
+            return AgentStatus::Unknown(format!("status was killed by {}", describe_exit(finished.status)));
+        };
+        if self.contract == StatusConvention::Replica && code == STATUS_UNKNOWN {
+            self.stopped_code.store(0, Relaxed);
+            return AgentStatus::Unknown(format!("status is unknown{}", finished.output.error_suffix()));
+        }
+        let text = finished.output.text();
+        let (says, moves) = (status_output::runs(&text, self.contract), status_output::transition(&text));
+        let denies = says == Some(false) && moves.is_none() && matches!(code, 1..=3);
+        self.stopped_code.store(if denies { code } else { 0 }, Relaxed);
+        if let Some(state) = moves {
+            return AgentStatus::Partial(state.to_owned());
+        }
+        if self.contract == StatusConvention::Lsb {
+            match code {
+                // 1 and 2: dead, but its pid or lock file is there.
+                1..=3 => {
+                    self.codes.store(true, Relaxed);
+                    return AgentStatus::Stopped;
+                }
+                0 if self.codes.load(Relaxed) => return AgentStatus::Running,
+                _ => {}
+            }
+        }
+        match says {
+            Some(true) => AgentStatus::Running,
+            Some(false) => AgentStatus::Stopped,
+            None if code == 0 => AgentStatus::Inconclusive,
+            // A required program or setting is missing. Assume that the service is still running: treating it as
+            // stopped could mount its disk on two nodes.
+            None if matches!(code, 5 | 6) && self.runs.load(Relaxed) => AgentStatus::Degraded(format!(
+                "status failed with {}{}",
+                describe_exit(finished.status),
+                finished.output.error_suffix()
+            )),
+            None => AgentStatus::Stopped,
+        }
+    }
+
+    /// Whether `status` has ever reported running or stopped.
+    pub fn answers(&self) -> bool {
+        self.answers.load(Relaxed)
+    }
+
+    /// Disables further calls to `status`.
+    pub fn disable_status(&self) {
+        self.status_disabled.store(true, Relaxed);
+    }
+
+    /// Starts or stops the service.
+    ///
+    /// # Errors
+    /// Fails if the script exits with an error, cannot be run or times out.
+    pub async fn act(
+        &self,
+        action: AgentAction,
+        limits: &ActionTimeouts,
+        turn: &ProcessLock,
+    ) -> Result<ActionOutput, ActionFailure> {
+        // A start can only be verified if `status` has just clearly reported "stopped".
+        let doubted = action == AgentAction::Start && self.stopped_code.load(Relaxed) != 0;
+        let before = if doubted { process_snapshot() } else { BTreeSet::new() };
+        let finished = self.run(action, &[], limits, turn).await.map_err(|why| ActionFailure::of(action, &why))?;
+        let done = judge(action, finished)?;
+        *self.left.lock() = None;
+        if doubted {
+            let own = self.path.file_stem().map(|name| format!("{}.service", name.to_string_lossy()));
+            let may_be = |unit: &str| Some(unit) == own.as_deref() || calls_systemctl(&self.path);
+            *self.left.lock() = Some(OrphanProcesses::since(&before, may_be));
+        }
+        self.runs.store(action == AgentAction::Start, Relaxed);
+        // Calling `status` is harmless once the dependent services have stopped, and a "stopped" result may show that
+        // it works after all.
+        if action == AgentAction::Stop && self.inconclusive.load(Relaxed) {
+            self.status_disabled.store(false, Relaxed);
+        }
+        // Some scripts ignore their argument. So try `status` before dependent services start, and disable it if it is
+        // still inconclusive.
+        if action == AgentAction::Start
+            && !self.answers()
+            && self.inconclusive.load(Relaxed)
+            && self.status(limits, turn).await == AgentStatus::Inconclusive
+        {
+            self.disable_status();
+        }
+        Ok(done)
+    }
+
+    /// Whether a successful start left nothing running: `status` clearly reports "stopped", and no process from the
+    /// start is alive. A service that is slow to write its pid file or open its port still has a process.
+    pub async fn exited_after_start(&self, limits: &ActionTimeouts, turn: &ProcessLock) -> bool {
+        let end = Instant::now() + DYING;
+        while self.left.lock().is_some() && self.status(limits, turn).await == AgentStatus::Stopped {
+            let code = self.stopped_code.load(Relaxed);
+            if code == 0 {
+                break;
+            }
+            let left = self.left.lock().as_mut().map(|left| (left.any, left.live()));
+            match left {
+                Some((true, true)) if Instant::now() < end => tokio::time::sleep(POLL_INTERVAL).await,
+                None | Some((_, true)) => break,
+                Some((true, false)) => return true,
+                // Codes 1 and 2 mean that a daemon died. Code 3 may come from a script that starts no daemon and always
+                // reports "stopped".
+                Some((false, false)) => return code != 3 || self.denials.fetch_add(1, Relaxed) < DENIALS,
+            }
+        }
+        false
+    }
+
+    /// Runs `script ARG.. ACTION` with the additional environment variables `more`.
+    async fn run(
+        &self,
+        action: AgentAction,
+        more: &[(&str, &str)],
+        limits: &ActionTimeouts,
+        turn: &ProcessLock,
+    ) -> Result<FinishedProcess, CallError> {
+        let mut arguments: Vec<OsString> = self.arguments.iter().map(OsString::from).collect();
+        arguments.push(action.word().into());
+        let more = more.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        let environment = self.environment.with(more).pairs().to_vec();
+        ProgramCall { program: self.path.clone(), arguments, environment, deadline: action.limit(limits) }
+            .run(turn)
+            .await
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Starts, stops and monitors systemd units over D-Bus, without running systemctl.
+
+mod bus;
+mod history;
+mod job;
+mod journal;
+mod preflight;
+mod processes;
+mod snapshot;
+mod start;
+mod stop;
+mod tree;
+mod watch;
+
+use super::{ActionFailure, ActionOutput, ActionTimeouts, AgentAction, AgentStatus};
+use crate::task::Locked;
+pub use bus::SystemdBus;
+use bus::within;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use systole_core::RetryLimit;
+use systole_host::rate_limit::SlidingWindow;
+use systole_sys::wait::wall_ms;
+use tokio::time::timeout;
+use tree::UnitTree;
+pub use watch::StateCallback;
+
+/// The timeout of a query whose result is optional.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A systemd unit that Systole manages.
+#[derive(Debug)]
+pub struct SystemdUnit {
+    pub(super) name: String,
+    bus: SystemdBus,
+    /// How many automatic restarts by systemd are tolerated.
+    retries: RetryLimit,
+    /// The times of recent automatic restarts.
+    restarts: Locked<SlidingWindow>,
+    /// Units that got stuck starting or stopping. They are assumed to ignore SIGTERM.
+    hung: Locked<BTreeSet<String>>,
+    /// The time of its last start by this daemon, in milliseconds since 1970.
+    started_ms: Locked<u64>,
+}
+
+impl SystemdUnit {
+    /// Creates the unit. As in systemctl, a name without a suffix means a service.
+    pub fn new(name: &str, bus: SystemdBus) -> SystemdUnit {
+        let name = if name.contains('.') { name.to_owned() } else { format!("{name}.service") };
+        SystemdUnit {
+            name,
+            bus,
+            retries: RetryLimit::default(),
+            restarts: Locked::default(),
+            hung: Locked::default(),
+            started_ms: Locked::default(),
+        }
+    }
+
+    /// Sets how many automatic restarts by systemd are tolerated.
+    pub fn allow(&mut self, retries: RetryLimit) {
+        self.retries = retries;
+    }
+
+    /// Returns the combined state of the unit and its worker units.
+    pub async fn status(&self, limits: &ActionTimeouts) -> AgentStatus {
+        match within(limits.monitor, self.bus.with_unit_loaded(&self.name, UnitTree::of(&self.bus, &self.name))).await {
+            Ok(whole) => whole.state(),
+            Err(error) => AgentStatus::Unknown(error.to_string()),
+        }
+    }
+
+    /// Whether the unit starts at boot.
+    pub async fn is_enabled(&self) -> bool {
+        let asked =
+            async { self.bus.manager().await?.call::<_, _, String>("GetUnitFileState", &self.name.as_str()).await };
+        within(QUERY_TIMEOUT, asked).await.is_ok_and(|state| state.starts_with("enabled"))
+    }
+
+    /// Starts or stops the unit and waits for the result.
+    ///
+    /// # Errors
+    /// Fails if systemd is unreachable, the job fails or times out, or a start leaves nothing running.
+    pub async fn act(&self, action: AgentAction, limits: &ActionTimeouts) -> Result<ActionOutput, ActionFailure> {
+        let work = async {
+            match action {
+                AgentAction::Stop => self.stop(limits.monitor).await,
+                AgentAction::Start | AgentAction::Status => start::start(&self.bus, &self.name).await,
+            }
+        };
+        let (word, name) = (action.word(), &self.name);
+        if action == AgentAction::Start {
+            *self.started_ms.lock() = wall_ms();
+        }
+        let mut failure = match within(action.limit(limits), work).await {
+            Ok(None) => return Ok(ActionOutput::default()),
+            Ok(Some(ActionFailure { why, killed })) => ActionFailure { why: format!("{word} of {name} {why}"), killed },
+            Err(why) => ActionFailure::from(format!("{word} of {name} failed: {why}")),
+        };
+        if action == AgentAction::Start {
+            failure.why += &self.journal_since_start().await;
+        }
+        Err(failure)
+    }
+
+    async fn journal_since_start(&self) -> String {
+        let since_ms = *self.started_ms.lock();
+        journal::quote(self.bus.root(), &self.name, since_ms).await
+    }
+
+    /// Stops the unit. Hung units are killed first and get `patience` to exit, because they ignore SIGTERM and their
+    /// stop timeout may be infinite.
+    async fn stop(&self, patience: Duration) -> zbus::Result<Option<ActionFailure>> {
+        let hung = self.hung.lock().clone();
+        let stop = stop::stop(&self.bus, &self.name);
+        let result = if hung.is_empty() {
+            stop.await?
+        } else {
+            stop::kill(&self.bus, &hung).await?;
+            match timeout(patience, stop).await {
+                Ok(result) => {
+                    self.hung.lock().clear();
+                    result?
+                }
+                Err(_) => "timeout".to_owned(),
+            }
+        };
+        let why = || format!("ended with {result:?} (see: systemctl status {})", self.name);
+        Ok((result != "done").then(|| why().into()))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,141 @@
+//! Tracks the state changes of a monitored unit and its workers, and decides which of them are failures.
+
+use super::SystemdUnit;
+use super::snapshot::{UnitActivity, UnitSnapshot};
+use super::tree::UnitTree;
+use crate::agent::{ActionTimeouts, AgentStatus};
+use crate::services::ServiceActivity;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The longest tolerated delay before an automatic restart by systemd.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// The state of a unit and its workers since monitoring began.
+#[derive(Debug)]
+pub struct UnitHistory {
+    /// How long a unit may stay in `deactivating` without a stop job.
+    deactivation_timeout: Duration,
+    /// Units that have run.
+    ran: BTreeSet<String>,
+    /// The units in transition, each with its state and the time at which it entered it.
+    moving: BTreeMap<String, (String, Instant)>,
+    /// The last seen `NRestarts` of each unit.
+    restarts: BTreeMap<String, u32>,
+    /// The time at which the next transition times out.
+    pub due: Option<Instant>,
+}
+
+impl UnitHistory {
+    /// Starts an empty history, with the timeout for unrequested deactivation.
+    pub fn new(patience: Duration) -> UnitHistory {
+        let (ran, moving, restarts) = Default::default();
+        UnitHistory { deactivation_timeout: patience, ran, moving, restarts, due: None }
+    }
+
+    /// Returns the state to show in `status`, if it is unusual.
+    pub fn reported_state(&self, whole: &UnitTree) -> Option<ServiceActivity> {
+        if let Some((state, _)) = self.moving.values().next() {
+            return Some(ServiceActivity::InTransition(state.clone()));
+        }
+        match whole.state() {
+            AgentStatus::Degraded(why) => Some(ServiceActivity::Degraded(why)),
+            _ => whole.is_unmonitorable().then_some(ServiceActivity::NotWatched),
+        }
+    }
+
+    /// Returns when the unit entered its state, and the timeout for it. There is none if systemd enforces its own.
+    fn limit(&mut self, unit: &UnitSnapshot) -> (Instant, Option<Duration>) {
+        let (state, since) =
+            self.moving.entry(unit.name.clone()).or_insert_with(|| (unit.state.clone(), Instant::now()));
+        if *state != unit.state {
+            (*state, *since) = (unit.state.clone(), Instant::now());
+        }
+        let limit = match state.as_str() {
+            _ if unit.awaits_restart() => Some(PAUSE),
+            "deactivating" if !unit.has_job => Some(self.deactivation_timeout),
+            // Be generous: a database may be in crash recovery.
+            _ => unit.endless.then_some(ActionTimeouts::default().start),
+        };
+        (*since, limit)
+    }
+}
+
+impl SystemdUnit {
+    /// Returns the reason if the unit has failed. A worker that was never seen running is ignored, because it may not
+    /// be meant to run on this node.
+    pub fn failure(&self, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
+        course.due = None;
+        if let Some(why) = whole.units().find_map(|unit| self.failure_of(unit, whole, course)) {
+            return Some(why);
+        }
+        let nobody_works =
+            whole.unit.doing == UnitActivity::ActiveWithoutProcess && whole.state() == AgentStatus::Stopped;
+        let by_hand = whole.units().any(|unit| unit.has_job);
+        if nobody_works && !by_hand { whole.dead().map(|part| part.describe_exit(&part.name)) } else { None }
+    }
+
+    fn failure_of(&self, unit: &UnitSnapshot, whole: &UnitTree, course: &mut UnitHistory) -> Option<String> {
+        let own = unit.name == whole.unit.name;
+        let name = if own { &self.name } else { &unit.name };
+        let ran = course.ran.contains(&unit.name);
+        let before = course.restarts.insert(unit.name.clone(), unit.restarts).unwrap_or(unit.restarts);
+        let works = matches!(unit.doing, UnitActivity::Runs | UnitActivity::OnDemand);
+        if !own && !ran && !works {
+            return None;
+        }
+        // A manual start resets the counter.
+        let more = unit.restarts.checked_sub(before).unwrap_or(unit.restarts);
+        if let Some(why) = self.restarted(name, more) {
+            return Some(why);
+        }
+        if works {
+            course.ran.insert(unit.name.clone());
+        }
+        if unit.is_in_transition() {
+            return self.transition_timeout(name, unit, course);
+        }
+        course.moving.remove(&unit.name);
+        match unit.doing {
+            UnitActivity::ActiveWithoutProcess if ran && whole.parts.is_empty() => {
+                Some(format!("{name} has no processes left (see: systemctl status {name})"))
+            }
+            UnitActivity::Inactive if !unit.has_job && (ran || !unit.once) => Some(unit.describe_exit(name)),
+            _ => None,
+        }
+    }
+
+    fn transition_timeout(&self, name: &str, unit: &UnitSnapshot, course: &mut UnitHistory) -> Option<String> {
+        let (since, limit) = course.limit(unit);
+        let (limit, see) = (limit?, format!("(see: systemctl status {name})"));
+        if since.elapsed() < limit {
+            let until = since + limit;
+            course.due = Some(course.due.map_or(until, |due| due.min(until)));
+            return None;
+        }
+        let (state, seconds) = (&unit.state, limit.as_secs());
+        if unit.awaits_restart() {
+            return Some(format!("{name} exited, and systemd has not restarted it within {seconds} s {see}"));
+        }
+        self.hung.lock().insert(unit.name.clone());
+        Some(format!("{name} has been {state} for {seconds} s, which Systole did not request {see}"))
+    }
+
+    /// Records `times` more automatic restarts. Returns the reason for a failure if they exceed the limit.
+    fn restarted(&self, name: &str, times: u32) -> Option<String> {
+        let now = std::time::Instant::now();
+        let mut restarts = self.restarts.lock();
+        // There is no need to count further than one above the limit.
+        let too_many = self.retries.count.saturating_add(1);
+        (0..times.min(too_many)).for_each(|_| restarts.add(now));
+        let count = restarts.count(now, self.retries.within).min(too_many as usize);
+        (times > 0 && count >= too_many as usize).then(|| {
+            let minutes = self.retries.within.as_secs().div_ceil(60);
+            format!(
+                "{name} keeps exiting: systemd restarted it {count} times within {minutes} min (see: systemctl \
+                 status {name})"
+            )
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! The preflight check of a unit: it exists and is not masked, and its programs pass their configuration tests.
+
+use super::bus::{UNIT, proxy, within};
+use super::{SystemdBus, SystemdUnit};
+use crate::agent::preflight::{PreflightError, check_executable, config_test, run_config_test};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+use zbus::OwnedObjectPath;
+
+const SERVICE: &str = "org.freedesktop.systemd1.Service";
+
+/// An `ExecStart` entry as on D-Bus: program, arguments, whether failure is ignored, and data on its last run.
+type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+
+/// The parts of a loaded unit file that the check needs.
+struct UnitDefinition {
+    load: String,
+    fault: String,
+    /// The `ExecStart` programs with their arguments.
+    lines: Vec<(String, Vec<String>)>,
+}
+
+impl SystemdUnit {
+    /// Checks whether the unit could start.
+    ///
+    /// # Errors
+    /// Returns the reason why a start would fail.
+    pub async fn preflight(&self, limit: Duration) -> Result<(), PreflightError> {
+        // An unreachable systemd proves nothing about the unit. A start would report it.
+        let Ok(written) = within(limit, read(&self.bus, &self.name)).await else { return Ok(()) };
+        let unit = self.name.clone();
+        match written.load.as_str() {
+            "masked" => return Err(PreflightError::UnitMasked { unit }),
+            "not-found" => return Err(PreflightError::NoUnit { unit }),
+            "bad-setting" | "error" => return Err(PreflightError::InvalidUnit { unit, load_error: written.fault }),
+            _ => {}
+        }
+        for (program, words) in &written.lines {
+            let program = self.bus.root().join(program.trim_start_matches('/'));
+            check_executable(&program)?;
+            if let Some(question) = config_test(&program, words, limit) {
+                run_config_test(question).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn read(bus: &SystemdBus, name: &str) -> zbus::Result<UnitDefinition> {
+    let manager = bus.manager().await?;
+    let path: OwnedObjectPath = manager.call("LoadUnit", &name).await?;
+    let unit = proxy(manager.connection(), path.as_str(), UNIT).await?;
+    let load = unit.get_property("LoadState").await?;
+    let (_, fault): (String, String) = unit.get_property("LoadError").await.unwrap_or_default();
+    let mut lines = Vec::new();
+    if name.ends_with(".service") {
+        let own = proxy(manager.connection(), path.as_str(), SERVICE).await?;
+        let written: Vec<ExecCommand> = own.get_property("ExecStart").await.unwrap_or_default();
+        let known = environment(bus.root(), &own).await;
+        let line = |(program, words, ..): ExecCommand| {
+            (program, words.iter().skip(1).flat_map(|word| expand(word, &known)).collect())
+        };
+        lines = written.into_iter().filter(|line| !line.2).map(line).collect();
+    }
+    Ok(UnitDefinition { load, fault, lines })
+}
+
+/// Reads the variables from `Environment=` and `EnvironmentFile=`.
+async fn environment(root: &Path, unit: &zbus::Proxy<'_>) -> BTreeMap<String, String> {
+    let pair = |line: &str| {
+        let (name, value) = line.trim().split_once('=')?;
+        Some((name.to_owned(), value.trim_matches(['"', '\'']).to_owned()))
+    };
+    let written: Vec<String> = unit.get_property("Environment").await.unwrap_or_default();
+    let files: Vec<(String, bool)> = unit.get_property("EnvironmentFiles").await.unwrap_or_default();
+    let mut known: BTreeMap<String, String> = written.iter().filter_map(|line| pair(line)).collect();
+    for (file, _) in files {
+        let text = std::fs::read_to_string(root.join(file.trim_start_matches('/'))).unwrap_or_default();
+        known.extend(text.lines().filter(|line| !line.trim_start().starts_with('#')).filter_map(pair));
+    }
+    known
+}
+
+/// Expands variables in an argument as systemd does: a bare `$NAME` is split at whitespace.
+fn expand(word: &str, known: &BTreeMap<String, String>) -> Vec<String> {
+    if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
+        return known.get(name).map(|value| value.split_whitespace().map(str::to_owned).collect()).unwrap_or_default();
+    }
+    let mut word = word.to_owned();
+    for (name, value) in known {
+        word = word.replace(&format!("${{{name}}}"), value);
+    }
+    vec![word]
+}
+
+#[cfg(test)]
+#[test]
+fn variables_are_words_or_parts_of_one() {
+    let known =
+        [("OPTS", "-S /run/x.sock"), ("CONFIG", "/etc/x.cfg")].map(|(n, v)| (n.to_owned(), v.to_owned())).into();
+    for (word, wanted) in [
+        ("$OPTS", vec!["-S", "/run/x.sock"]),
+        ("$NOTHING", vec![]),
+        ("--file=${CONFIG}", vec!["--file=/etc/x.cfg"]),
+        ("-Ws", vec!["-Ws"]),
+    ] {
+        assert_eq!(expand(word, &known), wanted, "{word}");
+    }
+}

@@ -1,0 +1,87 @@
+//! Starts a unit and verifies that it or its workers are running.
+
+use super::bus::{SystemdBus, UNIT, proxy};
+use super::job;
+use super::snapshot::{UnitActivity, UnitSnapshot};
+use super::tree::UnitTree;
+use crate::agent::{ActionFailure, AgentStatus};
+use zbus::Proxy;
+
+/// A unit condition as on D-Bus: name, trigger flag, negation flag, value, and result (negative if it failed).
+type UnitCondition = (String, bool, bool, String, i32);
+
+/// Starts the unit. The text of a failure continues the phrase "start of UNIT".
+pub async fn start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<ActionFailure>> {
+    bus.with_unit_loaded(name, try_to_start(bus, name)).await
+}
+
+async fn try_to_start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<ActionFailure>> {
+    let (manager, before) = (bus.manager().await?, UnitTree::of(bus, name).await?);
+    for unit in before.units() {
+        reset_failed(&manager, &unit.name).await;
+    }
+    listen(bus, &before.unit).await?;
+    let result = job::run(&manager, "StartUnit", name, "replace").await?;
+    let whole = wait_for_workers(bus, name).await?;
+    let see = format!("(see: systemctl status {name})");
+    if result != "done" {
+        return Ok(Some(ActionFailure {
+            why: format!("ended with {result:?} {see}"),
+            killed: whole.unit.was_killed(),
+        }));
+    }
+    if let Some(condition) = unmet(bus, &whole.unit).await? {
+        return Ok(Some(format!("was skipped: {condition} is not met {see}").into()));
+    }
+    if whole.unit.doing != UnitActivity::ActiveWithoutProcess || whole.state() != AgentStatus::Stopped {
+        return Ok(None);
+    }
+    let failure = |part: &UnitSnapshot| {
+        let why = format!("left nothing running: {}", part.describe_exit(&part.name));
+        ActionFailure { why, killed: part.was_killed() }
+    };
+    Ok(whole.dead().map(failure))
+}
+
+/// Waits for worker units that are still starting, and returns the resulting state.
+async fn wait_for_workers(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree> {
+    let (manager, whole) = (bus.manager().await?, UnitTree::of(bus, name).await?);
+    let mut waited = false;
+    for part in whole.parts.iter().filter(|part| part.unit.doing == UnitActivity::InTransition) {
+        // Joins the start that is under way.
+        job::run(&manager, "StartUnit", &part.unit.name, "replace").await?;
+        waited = true;
+    }
+    if waited { UnitTree::of(bus, name).await } else { Ok(whole) }
+}
+
+/// Resets the unit's start rate limit, which could block it for minutes after its fault is fixed.
+async fn reset_failed(manager: &Proxy<'_>, name: &str) {
+    let _ = manager.call::<_, _, ()>("ResetFailedUnit", &name).await;
+}
+
+/// Restarts the enabled but inactive sockets of a stopped service. A running service would hold their ports.
+async fn listen(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<()> {
+    let manager = bus.manager().await?;
+    for name in unit.triggered_by().filter(|name| unit.doing == UnitActivity::Inactive && name.ends_with(".socket")) {
+        let socket = UnitSnapshot::of(bus, name).await?;
+        if socket.doing == UnitActivity::Inactive && socket.enabled {
+            reset_failed(&manager, name).await;
+            // If this fails, starting the service gives a better error.
+            let _ = job::run(&manager, "StartUnit", name, "replace").await;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the condition that skipped the start, if any. systemd reports such a job as done.
+async fn unmet(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<Option<String>> {
+    if !(unit.left_out && unit.state == "inactive") {
+        return Ok(None);
+    }
+    let manager = bus.manager().await?;
+    let unit = proxy(manager.connection(), &unit.path, UNIT).await?;
+    let all: Vec<UnitCondition> = unit.get_property("Conditions").await?;
+    let unmet = all.into_iter().find(|(.., holds)| *holds < 0);
+    Ok(unmet.map(|(name, _, negated, value, _)| format!("{name}={}{value}", if negated { "!" } else { "" })))
+}

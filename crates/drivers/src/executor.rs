@@ -1,0 +1,399 @@
+//! Runs the jobs that the heart process sends. Each group has at most one job at a time, in its own task, and a new job
+//! cancels the previous one.
+
+mod context;
+mod error;
+mod inspect;
+mod member;
+mod nonlocal_bind;
+mod order;
+pub mod preflight;
+pub mod reload;
+mod runner;
+mod shared_services;
+mod standby;
+mod start;
+mod stop;
+
+use crate::agent::environment::ScriptEnvironment;
+use crate::agent::systemd::SystemdBus;
+use crate::agent::{ActionTimeouts, orphans};
+use crate::follow;
+use crate::native::mailto::Mailer;
+use crate::network::{ServiceNetwork, seconds_left};
+use crate::replica::GroupReplicas;
+use crate::services::ServiceReporter;
+use crate::task::Task;
+use crate::work::{GroupExecutor, TaskReport};
+use context::ExecutorContext;
+use order::StopOrder;
+pub use runner::GroupRunner;
+use shared_services::SharedServices;
+use standby::StandbyFindings;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use systole_config::{Configuration, ResourceGroup};
+use systole_core::{GroupCondition, GroupId, Input, Job, JobId, JobKind, JobOutcome, NetworkResponse};
+use systole_protocol::bridge::{GroupRequest, LogLevel};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// The job under way on one group.
+#[derive(Debug)]
+struct RunningJob {
+    job: JobId,
+    task: JoinHandle<()>,
+}
+
+/// Runs the resources of this node. Lives within a current-thread tokio runtime.
+#[derive(Debug)]
+pub struct Executor {
+    shared: Arc<ExecutorContext>,
+    pub groups: BTreeMap<GroupId, Arc<GroupRunner>>,
+    copies: BTreeMap<GroupId, GroupReplicas>,
+    running: BTreeMap<GroupId, RunningJob>,
+    /// Groups that the last daemon ran, and that are no longer in haresources.
+    dropped: Vec<reload::RemovedGroup>,
+    /// The groups that keep running without the heart process, as during maintenance, and until when.
+    spared: (BTreeSet<GroupId>, Option<Instant>),
+    /// Background tasks: address monitoring, preflight checks and leader checks.
+    watchers: Vec<Task>,
+}
+
+/// Settings that tests override: timeouts, the mailer and the run directory.
+#[derive(Debug, Clone, Default)]
+pub struct ExecutorOptions {
+    pub limits: Option<ActionTimeouts>,
+    pub mailer: Mailer,
+    /// The directory for state that the next incarnation needs.
+    pub run_dir: Option<PathBuf>,
+}
+
+/// Creates a runner for each group, including the resources that a configuration change removed from it. Also returns
+/// the groups that were removed entirely.
+fn runners(
+    configuration: &Configuration,
+    around: &ExecutorOptions,
+    shared: &Arc<ExecutorContext>,
+    before: &[ResourceGroup],
+    copies: &BTreeMap<GroupId, GroupReplicas>,
+) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<reload::RemovedGroup>) {
+    let environment = Arc::new(ScriptEnvironment::new(configuration));
+    let (bus, core) = (SystemdBus::default(), &configuration.core);
+    let labels = systole_config::labels(&configuration.groups);
+    let runner = |group: &ResourceGroup| {
+        let group = &shared.commons.with_common_drivers(group);
+        let members = member::of_group(group, configuration, &environment, &bus, around, copies.get(&group.id));
+        let label = labels.get(&group.key).unwrap_or(&group.key).clone();
+        GroupRunner::new(group, label, members, Arc::clone(shared), core.nodes.len() == 2)
+    };
+    let with_earlier = |group: &ResourceGroup| {
+        let runner_of = runner(group);
+        runner_of.memory().earlier = reload::ending(before, group).map(|earlier| {
+            let mut earlier = runner(&earlier);
+            earlier.turn = runner_of.turn.clone();
+            Arc::new(earlier)
+        });
+        let runner = Arc::new(runner_of);
+        runner.register_shared_services();
+        (group.id, runner)
+    };
+    let groups = configuration.groups.iter().map(with_earlier).collect();
+    let to_drop = |run_dir: &PathBuf| reload::to_drop(run_dir, before, &configuration.groups, runner);
+    (groups, around.run_dir.iter().flat_map(to_drop).collect())
+}
+
+impl Executor {
+    /// Creates the executor and starts its background tasks. Does not touch any resource.
+    pub fn with(
+        configuration: &Configuration,
+        reports: UnboundedSender<TaskReport>,
+        around: &ExecutorOptions,
+    ) -> Executor {
+        let services = ServiceReporter::new(reports.clone());
+        let network =
+            ServiceNetwork::new(configuration.service_addresses(), configuration.address_lifetime_s(), reports.clone());
+        let before = around.run_dir.as_deref().and_then(reload::read).unwrap_or_default();
+        let book =
+            around.run_dir.as_deref().map(|run_dir| reload::GroupsFile::new(run_dir, &configuration.groups, &before));
+        let commons = SharedServices::of(&configuration.groups, &before);
+        let standby = StandbyFindings::new(reports.clone());
+        let shared = Arc::new(ExecutorContext { network, reports, services, standby, commons, book });
+        let copies_of =
+            |group: &ResourceGroup| Some((group.id, GroupReplicas::of(group, configuration, &shared.reports)?));
+        let copies = configuration.groups.iter().filter_map(copies_of).collect();
+        let (groups, dropped) = runners(configuration, around, &shared, &before, &copies);
+        let specs = groups.values().map(|runner| (runner.id, runner.specs())).collect();
+        let ping_nodes = configuration.pings.iter().flat_map(|ping| ping.hosts.clone()).collect();
+        let runners = groups.clone();
+        let mut watchers = shared.network.watch(specs, ping_nodes, move |group| runners.get(&group)?.is_here());
+        watchers.push(Task::spawn(preflight::repeat(groups.values().cloned().collect())));
+        watchers.extend(configuration.groups.iter().filter_map(|group| follow::begin(group, &shared.reports)));
+        Executor { groups, copies, running: BTreeMap::new(), spared: Default::default(), watchers, dropped, shared }
+    }
+
+    /// Cancels a group's job. Jobs run on this thread, so an unfinished one cannot complete concurrently.
+    fn cancel_job(&mut self, group: GroupId) -> Option<JoinHandle<()>> {
+        let RunningJob { job, task } = self.running.remove(&group)?;
+        if !task.is_finished() {
+            task.abort();
+            self.shared.done(job, group, JobOutcome::Cancelled);
+        }
+        Some(task)
+    }
+
+    /// Starts a job. A job still running for the group is reported as cancelled and its processes are killed. The new
+    /// job begins once they have exited.
+    pub fn run(&mut self, job: Job) {
+        if job.kind == JobKind::Announce {
+            return self.announce(&job);
+        }
+        if job.addresses_first
+            && let Some(runner) = self.groups.get(&job.group)
+        {
+            runner.drop_addresses();
+            if self.running.get(&job.group).is_some_and(|running| running.job == job.id) {
+                // Let the running stop job continue.
+                return;
+            }
+        }
+        if job.kind != JobKind::Inspect
+            && let Some(runner) = self.groups.get(&job.group)
+        {
+            runner.stop_monitoring();
+        }
+        let before = self.cancel_job(job.group);
+        let Some(runner) = self.groups.get(&job.group).cloned() else {
+            let why = format!("group {} is not in this node's haresources", job.group);
+            self.shared.done(job.id, job.group, JobOutcome::Failed { why });
+            return;
+        };
+        let task = tokio::spawn(async move {
+            if let Some(before) = before {
+                // Wait for the previous task to end, whatever its result.
+                let _ = before.await;
+            }
+            runner.turn.wait().await;
+            let order = if job.addresses_first { StopOrder::AddressesFirst } else { StopOrder::Reverse };
+            let outcome = runner.work(job.kind, job.with.as_ref(), order).await;
+            let runs = match job.kind {
+                // An operator may have restarted the failed service.
+                JobKind::Inspect if runs_whole(&outcome) => {
+                    runner.memory().failed = None;
+                    true
+                }
+                JobKind::Start | JobKind::Warm => outcome == JobOutcome::Done,
+                // Warm services keep running.
+                JobKind::Yield => runner.memory().ready,
+                JobKind::Stop | JobKind::Cool | JobKind::Inspect | JobKind::Announce => false,
+            };
+            if runs {
+                runner.start_monitoring();
+            } else if matches!(outcome, JobOutcome::Stuck { .. }) {
+                runner.await_end();
+            }
+            runner.shared.done(job.id, job.group, outcome);
+        });
+        self.running.insert(job.group, RunningJob { job: job.id, task });
+    }
+
+    /// Announces the group's addresses without cancelling its running job.
+    fn announce(&self, job: &Job) {
+        let outcome = self.groups.get(&job.group).map_or(JobOutcome::Done, |runner| runner.announce());
+        self.shared.done(job.id, job.group, outcome);
+    }
+
+    /// Renews the address leases of `groups`, as granted at `since_ns`.
+    pub fn renew_leases(&mut self, groups: &[GroupId], since_ns: u64) {
+        let runners: Vec<_> = groups.iter().filter_map(|group| self.groups.get(group)).collect();
+        let specs: Vec<_> = runners.iter().flat_map(|runner| runner.specs()).collect();
+        self.shared.network.addresses.lock().renew(&specs, since_ns);
+        runners.into_iter().for_each(|runner| runner.announce_adopted());
+    }
+
+    /// Lets `groups` run for `lifetime_s` of maintenance, even if the heart process exits.
+    pub fn maintain(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
+        let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
+        self.spared = (groups.iter().copied().collect(), (!groups.is_empty()).then(|| Instant::now() + left));
+        let runners = groups.iter().filter_map(|group| self.groups.get(group));
+        let specs: Vec<_> = runners.flat_map(|runner| runner.specs()).collect();
+        let until_ns = since_ns.saturating_add(u64::from(lifetime_s) * 1_000_000_000);
+        self.shared.network.addresses.lock().leases.extend(&specs, until_ns);
+    }
+
+    /// Leaves `groups` running for `lifetime_s`, so that the next incarnation can adopt them.
+    pub fn leave(&mut self, groups: &[GroupId], since_ns: u64, lifetime_s: u32) {
+        // Without a daemon, services must not outlive their addresses. Another node takes over then, and both would
+        // write to the same disk.
+        let left = Duration::from_secs(seconds_left(lifetime_s, since_ns).into());
+        if self.spares_for().is_none() {
+            self.spared = (groups.iter().copied().collect(), Some(Instant::now() + left));
+        }
+        // Maintenance of other groups lasts longer than these may run, so stop these on a timer.
+        let ending = groups.iter().filter(|group| !self.spared.0.contains(*group));
+        for runner in ending.filter_map(|group| self.groups.get(group).cloned()) {
+            tokio::spawn(async move {
+                tokio::time::sleep(left).await;
+                runner.release().await
+            });
+        }
+        // Stop reporting and repairing changes.
+        self.watchers.clear();
+        self.copies.values().for_each(GroupReplicas::suspend);
+        for runner in groups.iter().filter_map(|group| self.groups.get(group)) {
+            runner.stop_monitoring();
+            runner.leave_addresses(seconds_left(lifetime_s, since_ns));
+        }
+    }
+
+    fn withhold(&mut self, groups: &[GroupId]) {
+        let specs = groups.iter().filter_map(|group| self.groups.get(group)).flat_map(|runner| runner.specs());
+        if let Err(why) = self.shared.network.addresses.lock().withhold(specs.map(|spec| spec.ip).collect()) {
+            self.shared.log(LogLevel::Error, why.to_string());
+        }
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub fn turns(&self) -> Vec<crate::agent::process::ProcessLock> {
+        self.groups.values().map(|runner| runner.turn.clone()).collect()
+    }
+
+    /// Probes a group's addresses in the background, and reports the result.
+    pub fn probe(&mut self, group: GroupId, span: Duration) {
+        let Some(runner) = self.groups.get(&group).cloned() else { return };
+        tokio::spawn(async move {
+            let wire = runner.probe(span).await;
+            // Sending fails only after the main loop has exited.
+            let _ =
+                runner.shared.reports.send(TaskReport::Input(Input::Reply(NetworkResponse::Probed { group, wire })));
+        });
+    }
+}
+
+impl GroupExecutor for Executor {
+    fn carry_out(&mut self, errand: GroupRequest) {
+        match errand {
+            GroupRequest::Do(job) => self.run(job),
+            GroupRequest::Keep { groups, since_ns } => self.renew_leases(&groups, since_ns),
+            GroupRequest::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
+            GroupRequest::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
+            GroupRequest::Withhold { groups } => self.withhold(&groups),
+            GroupRequest::Steer { group, steer } => {
+                self.copies.get(&group).into_iter().for_each(|copies| copies.steer(steer))
+            }
+            GroupRequest::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
+        }
+    }
+
+    fn spare(&mut self, groups: &[GroupId], span: Duration) {
+        let named = |group: &GroupId| groups.is_empty() || groups.contains(group);
+        self.spared = (self.groups.keys().copied().filter(named).collect(), Some(Instant::now() + span));
+    }
+
+    fn spares_for(&self) -> Option<Duration> {
+        let (groups, until) = &self.spared;
+        let runs = |group: &GroupId| self.groups.get(group).is_some_and(|runner| runner.may_run());
+        if !groups.iter().any(runs) {
+            return None;
+        }
+        let left = until.as_ref()?.saturating_duration_since(Instant::now());
+        (!left.is_zero()).then_some(left)
+    }
+
+    /// Inspects all groups concurrently, and preloads data that a failover needs. Starts monitoring the groups that are
+    /// running.
+    async fn inspect_all(&mut self) -> Vec<(GroupId, GroupCondition)> {
+        if let Some(book) = &self.shared.book {
+            let run_dir = book.run_dir();
+            orphans::kill_previous(run_dir);
+            self.shared.network.addresses.lock().source_routes.recover(run_dir);
+            if let Err(error) = book.write() {
+                let text = format!(
+                    "cannot write to {}: {error}; resources removed from haresources will not be stopped \
+                         after a reload",
+                    run_dir.display()
+                );
+                self.shared.log(LogLevel::Warn, text);
+            }
+        }
+        let still = self.shared.commons.lock_all().await;
+        self.dropped.drain(..).for_each(reload::RemovedGroup::stop);
+        if self.shared.network.filter.sweep(self.groups.values().any(|runner| runner.hands_over())) {
+            self.shared
+                .log(LogLevel::Info, "Removed the nftables rules and routes of an interrupted switchover.".to_owned());
+        }
+        let look = |runner: Arc<GroupRunner>| async move {
+            runner.prepare().await;
+            runner.inspect().await
+        };
+        let looks: Vec<_> =
+            self.groups.iter().map(|(id, runner)| (*id, tokio::spawn(look(Arc::clone(runner))))).collect();
+        let mut found = Vec::new();
+        for (id, look) in looks {
+            // If the inspection panicked, assume that something is running.
+            found.push((id, look.await.unwrap_or(GroupCondition::Partial)));
+        }
+        drop(still);
+        // Start monitoring only at this point: the heart process ignores failures of a group whose state it has not
+        // received.
+        let runs =
+            |condition: &GroupCondition| matches!(condition, GroupCondition::Running | GroupCondition::Lasts { .. });
+        for (id, _) in found.iter().filter(|(_, condition)| runs(condition)) {
+            if let Some(runner) = self.groups.get(id) {
+                runner.start_monitoring();
+            }
+        }
+        found
+    }
+
+    /// Stops all groups concurrently after the heart process has exited, each in reverse start order and within its own
+    /// timeouts. Returns whether every stop succeeded.
+    async fn release_everything(&mut self) -> bool {
+        self.copies.values().for_each(GroupReplicas::suspend);
+        let (left, mut spared) = (self.spares_for(), BTreeSet::new());
+        if let Some(left) = left {
+            spared.clone_from(&self.spared.0);
+            // Give even permanent addresses a lifetime, because no process may be left to remove them.
+            let lifetime_s = u32::try_from(left.as_secs().max(1)).unwrap_or(u32::MAX);
+            let runners = spared.iter().filter_map(|group| self.groups.get(group));
+            runners.for_each(|runner| runner.leave_addresses(lifetime_s));
+        }
+        let ending = |group: &GroupId| !spared.contains(group);
+        let busy: Vec<GroupId> = self.running.keys().copied().filter(ending).collect();
+        self.groups.values().for_each(|runner| runner.stop_monitoring());
+        let given_up: Vec<_> = busy.into_iter().filter_map(|group| self.cancel_job(group)).collect();
+        let runners = self.groups.iter().filter(|(group, _)| ending(group)).map(|(_, runner)| Arc::clone(runner));
+        let stops: Vec<_> = runners.map(|runner| tokio::spawn(async move { runner.release().await })).collect();
+        for task in given_up {
+            let _ = task.await;
+        }
+        let mut all = true;
+        for stop in stops {
+            // A stop that panicked counts as failed.
+            all &= stop.await.unwrap_or(false);
+        }
+        all
+    }
+}
+
+/// Whether an inspection found the whole group running.
+fn runs_whole(outcome: &JobOutcome) -> bool {
+    matches!(outcome, JobOutcome::Found(GroupCondition::Running | GroupCondition::Lasts { .. }))
+}
+
+impl Drop for Executor {
+    fn drop(&mut self) {
+        self.copies.values().for_each(GroupReplicas::suspend);
+        // Monitoring tasks hold their runners, so break the reference cycle.
+        self.groups.values().for_each(|runner| runner.stop_monitoring());
+        for running in self.running.values() {
+            running.task.abort();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

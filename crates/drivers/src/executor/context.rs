@@ -1,0 +1,47 @@
+//! State that all groups share, and their channel to the main loop.
+
+use super::reload;
+use super::shared_services::SharedServices;
+use super::standby::StandbyFindings;
+use crate::network::ServiceNetwork;
+use crate::services::ServiceReporter;
+use crate::work::TaskReport;
+use systole_core::{GroupId, Input, JobId, JobOutcome};
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::decision::DecisionStage;
+use systole_protocol::text::clean;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// The context of every group's runner.
+#[derive(Debug)]
+pub struct ExecutorContext {
+    pub network: ServiceNetwork,
+    pub reports: UnboundedSender<TaskReport>,
+    pub services: ServiceReporter,
+    pub standby: StandbyFindings,
+    pub commons: SharedServices,
+    /// The persisted group definitions, or `None` without a run directory.
+    pub(super) book: Option<reload::GroupsFile>,
+}
+
+impl ExecutorContext {
+    /// Logs a line. It is dropped if the main loop has exited.
+    pub fn log(&self, level: LogLevel, text: String) {
+        let _ = self.reports.send(TaskReport::Log { level, text });
+    }
+
+    /// Reports a milestone in the timeline of a group's last decision.
+    pub fn reached(&self, group: GroupId, stage: DecisionStage) {
+        let _ = self.reports.send(TaskReport::Reached { group, stage });
+    }
+
+    /// Reports that a running service has failed.
+    pub fn failed(&self, group: GroupId, why: String) {
+        let _ = self.reports.send(TaskReport::Input(Input::ResourceFailed { group, why: clean(&why, 500) }));
+    }
+
+    /// Reports the outcome of a job.
+    pub fn done(&self, id: JobId, group: GroupId, outcome: JobOutcome) {
+        let _ = self.reports.send(TaskReport::Input(Input::JobDone { id, group, outcome }));
+    }
+}

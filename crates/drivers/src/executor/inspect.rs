@@ -1,0 +1,125 @@
+//! Finds out which members of a group are running on this node, without starting or stopping any.
+
+use super::member::GroupMember;
+use super::runner::{GroupPresence, GroupRunner};
+use crate::agent::AgentStatus;
+use crate::monitor;
+use crate::network::kernel;
+use systole_core::GroupCondition;
+use systole_protocol::bridge::LogLevel;
+
+impl GroupRunner {
+    /// Queries every member. As in Heartbeat, a script whose status fails is ignored. An OCF agent whose monitor fails
+    /// is treated as possibly running.
+    pub async fn inspect(&self) -> GroupCondition {
+        let (mut running, mut stopped, mut unknown) = (0, 0, 0);
+        // Warm services run on every node, so they do not show which node is active.
+        for (at, member) in self.members.iter().enumerate().filter(|(_, member)| !member.is_warm()) {
+            match self.state(member).await {
+                None | Some(AgentStatus::Absent(_) | AgentStatus::Inconclusive) => {}
+                Some(AgentStatus::Running | AgentStatus::Degraded(_)) if self.runs_for_other_group(at) => {}
+                Some(AgentStatus::Running | AgentStatus::Degraded(_)) => {
+                    running += 1;
+                    self.memory().record_running(at);
+                }
+                Some(AgentStatus::Stopped) => stopped += 1,
+                Some(AgentStatus::Unknown(why)) if !member.is_exact() => {
+                    self.log(LogLevel::Warn, format!("{}: {why}; cannot tell whether it is running", member.words()));
+                }
+                Some(AgentStatus::Unknown(why) | AgentStatus::Partial(why)) => {
+                    self.log(LogLevel::Warn, format!("{}: {why}", member.words()));
+                    unknown += 1;
+                }
+            }
+        }
+        let condition = match (running, stopped, unknown) {
+            (0, 0, 0) if self.memory().knowledge == GroupPresence::Present => GroupCondition::Running,
+            (0, _, 0) => GroupCondition::Stopped,
+            (_, 0, 0) => GroupCondition::Running,
+            _ => GroupCondition::Partial,
+        };
+        if condition == GroupCondition::Stopped {
+            // Forget the previous definition if its addresses are absent too: its services may belong to another group.
+            self.runs_previous_definition();
+        }
+        let condition = match condition {
+            GroupCondition::Running if self.runs_previous_definition() || self.has_unhealthy_service().await => {
+                GroupCondition::Partial
+            }
+            condition => condition,
+        };
+        // An expiring address that is still present shows that this node held its lease until recently.
+        let there = if condition == GroupCondition::Stopped { None } else { kernel::present(&self.specs()).ok() };
+        let there = there.unwrap_or_default();
+        let condition = match condition {
+            // An address is missing, or expired during a slow status call.
+            GroupCondition::Running if there.len() < self.specs().len() => GroupCondition::Partial,
+            condition => condition,
+        };
+        let lasting = there.first().and_then(|_| kernel::snapshot().ok()?.lasting_s(&there));
+        let condition = match (condition, lasting) {
+            (GroupCondition::Running, Some(for_s)) => GroupCondition::Lasts { for_s },
+            (GroupCondition::Partial, Some(for_s)) => GroupCondition::LastsInPart { for_s },
+            (condition, _) => condition,
+        };
+        if !matches!(condition, GroupCondition::Stopped | GroupCondition::Partial) {
+            self.shared.network.addresses.lock().adopt(&there);
+            self.note_routes();
+            let announces = self.announces();
+            self.memory().adopted = !announces;
+        }
+        let nothing = condition == GroupCondition::Stopped;
+        self.memory().knowledge = if nothing { GroupPresence::Absent } else { GroupPresence::Present };
+        condition
+    }
+
+    /// Whether a warm service has stopped, or the failed service still fails its health check.
+    async fn has_unhealthy_service(&self) -> bool {
+        for member in self.members.iter().filter(|member| member.is_warm()) {
+            if matches!(self.state(member).await, Some(AgentStatus::Stopped)) {
+                return true;
+            }
+        }
+        let failed = self.memory().failed;
+        let Some((at, agent)) = failed.and_then(|at| Some((at, self.agent(at)?))) else { return false };
+        let Some((question, counts)) = self.health_check(agent).await else { return false };
+        let known = counts || self.memory().answered.contains(&at);
+        known && monitor::run_check(&question, agent.check_timing().deadline, &self.turn).await.is_some()
+    }
+
+    /// Whether no member reports running, apart from services that another group uses.
+    pub async fn has_ended(&self) -> bool {
+        for (at, member) in self.members.iter().enumerate() {
+            if !self.is_idle(at, member).await {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether a member does not report running, or runs for another group.
+    pub async fn is_idle(&self, at: usize, member: &GroupMember) -> bool {
+        self.other_user(at).is_some()
+            || matches!(
+                self.state(member).await,
+                None | Some(AgentStatus::Stopped | AgentStatus::Inconclusive | AgentStatus::Absent(_))
+            )
+    }
+
+    /// Returns a member's state, or `None` if it is stateless.
+    pub async fn state(&self, member: &GroupMember) -> Option<AgentStatus> {
+        match member {
+            GroupMember::Mail(_) | GroupMember::Broken { .. } => None,
+            GroupMember::Agent(agent) => Some(agent.status(&self.turn).await),
+            // If only some addresses are present, a start adds the rest and a stop removes them.
+            GroupMember::Addresses { specs, .. } => Some(match kernel::present(specs) {
+                Err(error) => AgentStatus::Partial(error.to_string()),
+                Ok(there) if there.len() == specs.len() => AgentStatus::Running,
+                Ok(there) if !there.is_empty() => {
+                    AgentStatus::Partial("only some of the addresses are present".to_owned())
+                }
+                Ok(_) => AgentStatus::Stopped,
+            }),
+        }
+    }
+}

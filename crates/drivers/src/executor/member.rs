@@ -1,0 +1,106 @@
+//! The members of a group in start order, each with its driver.
+
+use super::ExecutorOptions;
+use crate::agent::ServiceAgent;
+use crate::agent::environment::ScriptEnvironment;
+use crate::agent::systemd::SystemdBus;
+use crate::native::mailto::MailTo;
+use crate::replica::GroupReplicas;
+use std::sync::Arc;
+use systole_config::address::{AddressError, AddressSpec};
+use systole_config::{Configuration, Resource, ResourceGroup, ResourceKind};
+
+/// A part of a group that is started and stopped in one step.
+#[derive(Debug)]
+pub enum GroupMember {
+    /// Consecutive addresses in haresources, which are added in one netlink write.
+    Addresses {
+        words: Vec<String>,
+        specs: Vec<AddressSpec>,
+    },
+    Agent(Box<ServiceAgent>),
+    Mail(MailTo),
+    /// An invalid address, which prevents the group from starting.
+    Broken {
+        word: String,
+        why: AddressError,
+    },
+}
+
+impl GroupMember {
+    /// Whether the member also runs on the standby nodes.
+    pub fn is_warm(&self) -> bool {
+        matches!(self, GroupMember::Agent(agent) if agent.is_warm())
+    }
+
+    /// Whether a standard (OCF) defines the meaning of the member's status.
+    pub fn is_exact(&self) -> bool {
+        matches!(self, GroupMember::Agent(agent) if agent.status_is_exact())
+    }
+
+    /// Returns a short name for display. Several addresses are shown as a count.
+    pub fn short(&self) -> String {
+        match self {
+            GroupMember::Addresses { specs, .. } if specs.len() > 1 => format!("{} addresses", specs.len()),
+            GroupMember::Addresses { specs, .. } => specs.iter().map(|spec| spec.ip.to_string()).collect(),
+            _ => self.words(),
+        }
+    }
+
+    /// Returns the member as written in haresources.
+    pub fn words(&self) -> String {
+        match self {
+            GroupMember::Addresses { words, .. } => words.join(" "),
+            GroupMember::Agent(agent) => agent.word.clone(),
+            GroupMember::Mail(_) => "MailTo".to_owned(),
+            GroupMember::Broken { word, .. } => word.clone(),
+        }
+    }
+}
+
+/// Makes the members of a group.
+pub fn of_group(
+    group: &ResourceGroup,
+    configuration: &Configuration,
+    environment: &Arc<ScriptEnvironment>,
+    bus: &SystemdBus,
+    around: &ExecutorOptions,
+    copies: Option<&GroupReplicas>,
+) -> Vec<GroupMember> {
+    let (me, usual) = (configuration.core.me.as_str(), &configuration.watching);
+    let settings = configuration.core.groups.iter().find(|settings| settings.id == group.id);
+    let retries = settings.map(|settings| settings.retries).unwrap_or_default();
+    let one = |resource: &Resource| match (&resource.kind, ServiceAgent::new(resource, &group.key, environment, bus)) {
+        (_, Some(mut agent)) => {
+            agent.copy = copies.and_then(|copies| copies.handle(&resource.word));
+            GroupMember::Agent(Box::new(agent.configured(usual, retries, around.limits)))
+        }
+        (ResourceKind::MailTo, None) => {
+            let name = group.name.as_ref().unwrap_or(&group.key);
+            GroupMember::Mail(MailTo::new(&resource.arguments, name, me, around.mailer.clone()))
+        }
+        (_, None) => address(&resource.word, &resource.arguments),
+    };
+    let mut members: Vec<GroupMember> = Vec::new();
+    for resource in &group.resources {
+        match one(resource) {
+            GroupMember::Addresses { mut words, mut specs } => match members.last_mut() {
+                Some(GroupMember::Addresses { words: before, specs: known }) => {
+                    before.append(&mut words);
+                    known.append(&mut specs);
+                }
+                _ => members.push(GroupMember::Addresses { words, specs }),
+            },
+            other => members.push(other),
+        }
+    }
+    members
+}
+
+fn address(word: &str, arguments: &[String]) -> GroupMember {
+    let word = word.to_owned();
+    match AddressSpec::parse(arguments) {
+        Ok(spec) => GroupMember::Addresses { words: vec![word], specs: vec![spec] },
+        Err(why) => GroupMember::Broken { word, why },
+    }
+}

@@ -1,0 +1,165 @@
+//! Applies changes to haresources across a daemon restart. Removed resources are stopped, new ones are started, and the
+//! rest keep running.
+
+use super::error::StuckMember;
+use super::order::StopOrder;
+use super::runner::GroupRunner;
+use super::stop::StopScope;
+use crate::network::kernel;
+use crate::task::Locked;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use systole_config::{ResourceChanges, ResourceGroup};
+use systole_core::{GroupId, JobOutcome};
+use systole_host::state;
+use systole_protocol::bridge::LogLevel;
+
+/// The file with the group definitions. It is in the run directory, so a reboot clears it.
+const FILE: &str = "lines";
+/// The file with removed groups that are still being stopped.
+const GONE: &str = "gone";
+
+/// Reads the groups of the previous incarnation. Returns `None` if the file is missing or incompatible.
+pub fn read(run_dir: &Path) -> Option<Vec<ResourceGroup>> {
+    state::load_runtime::<Vec<ResourceGroup>>(run_dir, FILE)
+}
+
+/// Persists the current groups and the removed resources that have not stopped yet, in case this process is killed.
+#[derive(Debug)]
+pub(super) struct GroupsFile {
+    run_dir: PathBuf,
+    groups: Vec<ResourceGroup>,
+    /// Resources still to stop: the removed part of a group, under that group's id, or a whole removed group.
+    ending: Locked<Vec<ResourceGroup>>,
+}
+
+impl GroupsFile {
+    pub(super) fn new(run_dir: &Path, groups: &[ResourceGroup], before: &[ResourceGroup]) -> GroupsFile {
+        let part = |group: &ResourceGroup| Some(ResourceGroup { id: group.id, ..ending(before, group)? });
+        let ending = Locked::new(groups.iter().filter_map(part).collect());
+        GroupsFile { run_dir: run_dir.to_owned(), groups: groups.to_vec(), ending }
+    }
+
+    pub(super) fn run_dir(&self) -> &Path {
+        &self.run_dir
+    }
+
+    /// Writes both files.
+    pub(super) fn write(&self) -> std::io::Result<()> {
+        let (mut groups, mut gone) = (self.groups.clone(), Vec::new());
+        for ending in self.ending.lock().iter() {
+            match groups.iter_mut().find(|group| group.id == ending.id) {
+                Some(group) => group.resources.extend(ending.resources.iter().cloned()),
+                None => gone.push(ending.clone()),
+            }
+        }
+        state::save_runtime(&self.run_dir, GONE, &gone)?;
+        state::save_runtime(&self.run_dir, FILE, &groups)
+    }
+
+    /// Records that a group is about to be stopped. An unwritable directory was already reported at start-up.
+    fn begins(&self, group: ResourceGroup) {
+        self.ending.lock().push(group);
+        let _ = self.write();
+    }
+
+    fn has_ended(&self, id: GroupId) {
+        self.ending.lock().retain(|group| group.id != id);
+        let _ = self.write();
+    }
+}
+
+/// A group that was removed from haresources.
+#[derive(Debug)]
+pub(super) struct RemovedGroup {
+    runner: Arc<GroupRunner>,
+    group: ResourceGroup,
+    /// Whether the previous incarnation had begun to stop it.
+    was_ending: bool,
+}
+
+/// Returns the resources that must stop before the group's new definition applies, as a group of their own.
+pub(super) fn ending(before: &[ResourceGroup], group: &ResourceGroup) -> Option<ResourceGroup> {
+    let earlier = group.earlier(before)?;
+    let ended = ResourceChanges::between(&earlier.resources, &group.resources).ended;
+    let resources: Vec<_> = ended.into_iter().map(|ended| ended.resource).collect();
+    (!resources.is_empty()).then(|| ResourceGroup { resources, ..earlier.clone() })
+}
+
+/// Returns the groups in `before` that have no successor in `groups`.
+pub fn dropped(before: &[ResourceGroup], groups: &[ResourceGroup]) -> Vec<ResourceGroup> {
+    let going_on: BTreeSet<_> = groups.iter().filter_map(|group| group.earlier(before)).map(|old| old.id).collect();
+    before.iter().filter(|old| !going_on.contains(&old.id)).cloned().collect()
+}
+
+/// Returns the removed groups, including those that the previous incarnation was still stopping.
+pub(super) fn to_drop(
+    run_dir: &Path,
+    before: &[ResourceGroup],
+    groups: &[ResourceGroup],
+    runner: impl Fn(&ResourceGroup) -> GroupRunner,
+) -> Vec<RemovedGroup> {
+    let of = |all: &[ResourceGroup], was_ending| -> Vec<RemovedGroup> {
+        let dropped = dropped(all, groups).into_iter();
+        dropped.map(|group| RemovedGroup { runner: Arc::new(runner(&group)), group, was_ending }).collect()
+    };
+    [of(before, false), of(&state::load_runtime::<Vec<ResourceGroup>>(run_dir, GONE).unwrap_or_default(), true)]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+impl GroupRunner {
+    /// Stops the resources that were removed or changed since the group's previous definition.
+    ///
+    /// # Errors
+    /// Returns the members that may still be running.
+    pub(super) async fn stop_removed_resources(&self, order: StopOrder) -> Result<(), Vec<StuckMember>> {
+        let Some(earlier) = self.memory().earlier.clone() else { return Ok(()) };
+        let stuck = earlier.stop_members(StopScope::All, order).await;
+        if earlier.conclude_stop(StopScope::All, &stuck) != JobOutcome::Done {
+            return Err(stuck);
+        }
+        // Forget them only after the stop, so that a job that cancels this one can finish it.
+        self.forget_earlier();
+        Ok(())
+    }
+
+    /// Whether the group is active here under its previous definition. If it is not, forgets that definition.
+    pub(super) fn runs_previous_definition(&self) -> bool {
+        let Some(earlier) = self.memory().earlier.clone() else { return false };
+        let specs = [self.specs(), earlier.specs()].concat();
+        let here = kernel::present(&specs).is_ok_and(|there| !there.is_empty());
+        if !here {
+            self.forget_earlier();
+        }
+        here
+    }
+
+    fn forget_earlier(&self) {
+        self.memory().earlier = None;
+        self.shared.book.iter().for_each(|book| book.has_ended(self.id));
+    }
+}
+
+impl RemovedGroup {
+    /// Stops the group if it was active here. Its addresses are removed first, because no node claims them any more.
+    pub(super) fn stop(self) {
+        let RemovedGroup { runner, group, was_ending } = self;
+        let is_here = || kernel::present(&runner.specs()).is_ok_and(|there| !there.is_empty());
+        if !was_ending && !is_here() {
+            return;
+        }
+        runner.shared.book.iter().for_each(|book| book.begins(group.clone()));
+        let key = &runner.key;
+        runner.log(LogLevel::Notice, format!("{key} was removed from haresources; stopping it on this node"));
+        runner.drop_addresses();
+        tokio::spawn(async move {
+            match runner.stop(StopScope::All, StopOrder::AddressesFirst).await {
+                JobOutcome::Stuck { why } => runner.log(LogLevel::Crit, format!("Resource STOP failure: {why}")),
+                _ => runner.shared.book.iter().for_each(|book| book.has_ended(runner.id)),
+            }
+        });
+    }
+}

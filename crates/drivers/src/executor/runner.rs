@@ -1,0 +1,408 @@
+//! The runtime state of one group on this node, and the dispatch of its jobs. See start.rs and stop.rs for the steps.
+
+use super::ExecutorContext;
+use super::member::GroupMember;
+use super::order::StopOrder;
+use super::shared_services::{self, DiskMember, SharedService};
+use super::stop::StopScope;
+use crate::agent::ServiceAgent;
+use crate::agent::process::ProcessLock;
+use crate::monitor::{self, ServiceHealthCheck};
+use crate::network::{Handover, service};
+use crate::services::{ActivityGuard, ServiceActivity};
+use crate::task::{Locked, Task};
+use crate::work::TaskReport;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
+use systole_config::ResourceGroup;
+use systole_config::address::AddressSpec;
+use systole_core::{ArpProbeResult, GroupId, Input, JobKind, JobOutcome, NodeName};
+use systole_host::machine::processes::LeftoverGroup;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::decision::DecisionStage;
+use tokio::time::Instant;
+
+/// The interval for polling a group that could not be stopped.
+const STUCK_POLL: Duration = Duration::from_secs(5);
+
+/// Whether any part of a group runs on this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum GroupPresence {
+    /// The group has not been inspected yet.
+    #[default]
+    Unknown,
+    /// The group is verified to be stopped.
+    Absent,
+    /// The group is running, has begun to start, or failed to stop.
+    Present,
+}
+
+/// The state that a group keeps between jobs. Members are identified by their index.
+#[derive(Debug, Default)]
+pub struct RunnerState {
+    pub knowledge: GroupPresence,
+    /// Members whose start was attempted, and that have not been stopped since.
+    pub started: BTreeSet<usize>,
+    /// The started members whose start succeeded.
+    pub up: BTreeSet<usize>,
+    /// The process group that each member's start left running.
+    pub left: BTreeMap<usize, LeftoverGroup>,
+    /// The member whose failure was reported last, until it is stopped; and when.
+    pub failed: Option<usize>,
+    pub failed_at: Option<Instant>,
+    /// Members that were stopped since the last start, or left to another group that has the same service.
+    pub released: BTreeSet<usize>,
+    /// The warm members were started here, or found running by a start, and not stopped since.
+    pub ready: bool,
+    /// Whether the warm members are verified to be stopped.
+    pub cold: bool,
+    /// Members that have reported running since their last start or stop.
+    pub reported_running: BTreeSet<usize>,
+    /// Members that have reported running in this incarnation, which shows that their status works.
+    pub ever_reported_running: BTreeSet<usize>,
+    /// Members that have passed a health check in this incarnation.
+    pub answered: BTreeSet<usize>,
+    /// Whether the group was found running, and the heart process has not yet confirmed that it may stay.
+    pub adopted: bool,
+    /// Resources of the group's previous definition that must stop before the current one applies.
+    pub earlier: Option<Arc<GroupRunner>>,
+    /// When each member's last start action ran, in clock ticks since boot. Its processes were created then.
+    pub start_ticks: BTreeMap<usize, RangeInclusive<u64>>,
+    /// The search for stray services that is under way.
+    pub standby_check: Option<Task>,
+    announcing: Option<Task>,
+    watching: Option<Task>,
+}
+
+impl RunnerState {
+    /// Whether the member was started or reported running, and has not been stopped since.
+    pub fn has_run(&self, at: usize) -> bool {
+        self.started.contains(&at) || self.reported_running.contains(&at)
+    }
+
+    /// Clears the state of a member that no longer runs for this group.
+    pub fn forget(&mut self, at: usize) {
+        self.started.remove(&at);
+        self.up.remove(&at);
+        self.left.remove(&at);
+        self.reported_running.remove(&at);
+    }
+
+    /// Records that a member reported running, which makes a later "stopped" a failure.
+    pub fn record_running(&mut self, at: usize) {
+        self.reported_running.insert(at);
+        self.ever_reported_running.insert(at);
+    }
+}
+
+/// Starts, stops and monitors one group.
+#[derive(Debug)]
+pub struct GroupRunner {
+    pub id: GroupId,
+    pub key: String,
+    /// The name of the group in findings. Log lines use the key.
+    pub label: String,
+    pub members: Vec<GroupMember>,
+    pub turn: ProcessLock,
+    /// The services shared with other groups, by member index.
+    pub(super) commons: BTreeMap<usize, Arc<SharedService>>,
+    pub(super) disks: Vec<DiskMember>,
+    /// Connection draining for switchovers, if the group supports it.
+    handover: Option<Handover>,
+    pub(super) shared: Arc<ExecutorContext>,
+    memory: Locked<RunnerState>,
+}
+
+impl GroupRunner {
+    /// Creates the runner. `pair` is true if the cluster has two nodes.
+    pub(super) fn new(
+        group: &ResourceGroup,
+        label: String,
+        members: Vec<GroupMember>,
+        shared: Arc<ExecutorContext>,
+        pair: bool,
+    ) -> GroupRunner {
+        let (turn, memory) = (ProcessLock::default(), Locked::default());
+        let mut services = members.iter().filter(|member| matches!(member, GroupMember::Agent(_))).peekable();
+        // Draining needs every service to be warm. Otherwise it would only delay the start on the peer.
+        let possible = pair && services.peek().is_some() && services.all(GroupMember::is_warm);
+        let handover =
+            possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
+        let (commons, disks) = (shared.commons.among(group, &members), shared_services::disks(group, &members));
+        GroupRunner {
+            id: group.id,
+            key: group.key.clone(),
+            label,
+            members,
+            turn,
+            commons,
+            disks,
+            handover,
+            shared,
+            memory,
+        }
+    }
+
+    /// Runs a job to completion. `with` is the peer in a switchover, and `order` applies to stops.
+    pub async fn work(&self, kind: JobKind, with: Option<&NodeName>, order: StopOrder) -> JobOutcome {
+        if kind == JobKind::Start
+            && with.is_none()
+            && let Some(other) = self.shared.network.probes.overtaken(&self.specs())
+        {
+            let text =
+                format!("{}: start cancelled because {other} is taking over {} at the same time", self.key, other.ip);
+            self.log(LogLevel::Warn, text);
+            return JobOutcome::Cancelled;
+        }
+        let Some(handover) = &self.handover else { return self.dispatch(kind, order).await };
+        let (specs, warn) = (self.specs(), |text| self.log(LogLevel::Warn, format!("{}: {text}", self.key)));
+        match (kind, with) {
+            (JobKind::Start, Some(from)) => handover.begin_forwarding(&specs, from, warn).await,
+            (JobKind::Start, None) => handover.clear_for_failover(self.is_held()),
+            (JobKind::Yield, Some(to)) => handover.begin_draining(&specs, to, warn).await,
+            (JobKind::Yield | JobKind::Stop, _) => handover.end(),
+            (JobKind::Cool, _) => handover.drained(&specs).await,
+            (JobKind::Warm | JobKind::Inspect | JobKind::Announce, _) => {}
+        }
+        let outcome = self.dispatch(kind, order).await;
+        match (kind, &outcome) {
+            (JobKind::Start, JobOutcome::Done) => handover.arrived(),
+            (JobKind::Start, _) => handover.end(),
+            _ => {}
+        }
+        outcome
+    }
+
+    /// Whether a switchover can keep open connections, provided that the peer and the kernel support it.
+    pub fn hands_over(&self) -> bool {
+        self.handover.is_some()
+    }
+
+    async fn dispatch(&self, kind: JobKind, order: StopOrder) -> JobOutcome {
+        match kind {
+            JobKind::Start => self.start().await,
+            JobKind::Stop => self.stop(StopScope::All, order).await,
+            JobKind::Yield => self.stop(StopScope::Moving, order).await,
+            JobKind::Cool => self.stop(StopScope::Warm, order).await,
+            JobKind::Warm => self.warm().await,
+            JobKind::Inspect => JobOutcome::Found(self.inspect().await),
+            JobKind::Announce => self.announce(),
+        }
+    }
+
+    /// Announces those addresses of the group that are present.
+    pub fn announce(&self) -> JobOutcome {
+        match self.shared.network.addresses.lock().announce(&self.specs()) {
+            Ok(()) => JobOutcome::Done,
+            Err(error) => JobOutcome::Failed { why: error.to_string() },
+        }
+    }
+
+    /// Opens sockets and preloads metadata, so that a failover need not wait for them.
+    pub async fn prepare(&self) {
+        self.shared.network.addresses.lock().prepare(&self.specs());
+        for member in &self.members {
+            if let GroupMember::Agent(agent) = member {
+                agent.prepare().await;
+            }
+        }
+    }
+
+    /// Locks the group's state.
+    pub fn memory(&self) -> MutexGuard<'_, RunnerState> {
+        self.memory.lock()
+    }
+
+    /// Logs a line.
+    pub fn log(&self, level: LogLevel, text: String) {
+        self.shared.log(level, text);
+    }
+
+    /// Publishes an unusual state of a member for `status`, or clears it.
+    pub fn report_state(&self, at: usize, agent: &ServiceAgent, what: Option<ServiceActivity>) {
+        self.shared.services.set_state((self.id, at), &agent.word, what);
+    }
+
+    /// Publishes a temporary state of a member until the returned guard is dropped.
+    pub fn under_way(&self, at: usize, agent: &ServiceAgent, what: ServiceActivity) -> ActivityGuard<'_> {
+        self.shared.services.under_way((self.id, at), &agent.word, what)
+    }
+
+    /// Records a milestone in the timeline of the group's last decision.
+    pub fn reached(&self, stage: DecisionStage) {
+        self.shared.reached(self.id, stage);
+    }
+
+    /// Returns true unless all members are verified to be stopped.
+    pub fn may_run(&self) -> bool {
+        let memory = self.memory();
+        memory.knowledge != GroupPresence::Absent || self.is_warm() && !memory.cold
+    }
+
+    /// Whether the group has warm members.
+    pub fn is_warm(&self) -> bool {
+        self.members.iter().any(GroupMember::is_warm)
+    }
+
+    /// Whether the group may be active on this node, including while it starts or stops.
+    pub fn is_held(&self) -> bool {
+        self.memory().knowledge != GroupPresence::Absent
+    }
+
+    /// Whether the group is active on this node, or `None` before the first inspection.
+    pub fn is_here(&self) -> Option<bool> {
+        let knowledge = self.memory().knowledge;
+        (knowledge != GroupPresence::Unknown).then_some(knowledge == GroupPresence::Present)
+    }
+
+    /// Every address of the group.
+    pub fn specs(&self) -> Vec<AddressSpec> {
+        let of = |member: &GroupMember| match member {
+            GroupMember::Addresses { specs, .. } => specs.clone(),
+            _ => Vec::new(),
+        };
+        self.members.iter().flat_map(of).collect()
+    }
+
+    /// Records routes that use the group's addresses as their source. Only scripts and OCF agents set those.
+    pub fn note_routes(&self) {
+        if self.members.iter().any(|member| matches!(member, GroupMember::Agent(agent) if !agent.proves_its_start())) {
+            self.shared.network.addresses.lock().source_routes.learn(&self.specs());
+        }
+    }
+
+    /// Removes all addresses immediately. The stop that follows retries any that fail.
+    pub fn drop_addresses(&self) {
+        let specs = self.specs();
+        let earlier = self.memory().earlier.clone();
+        earlier.iter().for_each(|earlier| earlier.drop_addresses());
+        self.stop_announcing();
+        self.handover.iter().for_each(|handover| handover.end());
+        if !specs.is_empty()
+            && let Err(why) = self.shared.network.release(&specs)
+        {
+            self.log(LogLevel::Error, why.to_string());
+        }
+    }
+
+    /// Leaves the addresses in place for `seconds`, so that the next incarnation can adopt them.
+    pub fn leave_addresses(&self, seconds: u32) {
+        self.handover.iter().for_each(|handover| handover.end());
+        if let Err(why) = self.shared.network.addresses.lock().leave(&self.specs(), seconds) {
+            self.log(LogLevel::Error, format!("{why}; the address may expire before the daemon has restarted"));
+        }
+    }
+
+    /// Resumes announcing adopted addresses, once the heart process has confirmed that they may stay.
+    pub fn announce_adopted(&self) {
+        if !self.memory().adopted {
+            return;
+        }
+        let specs = self.specs();
+        if !specs.is_empty() {
+            self.shared.network.announce_adopted(&specs);
+            self.start_announcing();
+        }
+    }
+
+    /// Probes whether another host has the group's addresses, and whether its web server responds.
+    pub async fn probe(&self, span: Duration) -> ArpProbeResult {
+        let (probes, specs) = (&self.shared.network.probes, self.specs());
+        match self.web_port().await {
+            Some(port) => probes.probe_with_service(&specs, span, |ip| service::answers(ip, port, span)).await,
+            None => probes.probe(&specs, span).await.for_core(None),
+        }
+    }
+
+    async fn web_port(&self) -> Option<u16> {
+        for member in &self.members {
+            if let GroupMember::Agent(agent) = member
+                && let Some((_, port)) = agent.web().await
+            {
+                return Some(port);
+            }
+        }
+        None
+    }
+
+    /// Returns the member at index `at` if it is a service.
+    pub fn agent(&self, at: usize) -> Option<&ServiceAgent> {
+        match self.members.get(at) {
+            Some(GroupMember::Agent(agent)) => Some(agent),
+            _ => None,
+        }
+    }
+
+    /// Returns a service's health check, and whether a failure counts before its first success. A standby lacks the
+    /// service addresses, so it checks a warm service on loopback.
+    pub async fn health_check(&self, agent: &ServiceAgent) -> Option<(ServiceHealthCheck, bool)> {
+        let (check, expect) = agent.check();
+        let held = self.is_held();
+        if let Some(check) = check {
+            let question = ServiceHealthCheck::of(check, expect)?;
+            let elsewhere: Vec<IpAddr> =
+                if held { Vec::new() } else { self.specs().iter().map(|spec| spec.ip).collect() };
+            return Some((question.redirect_to_loopback(&elsewhere), true));
+        }
+        let (bound, port) = agent.web().await?;
+        let service = if held { self.specs().first().map(|spec| spec.ip) } else { None };
+        let ip = bound.or(service).unwrap_or(Ipv4Addr::LOCALHOST.into());
+        Some((ServiceHealthCheck::guessed(SocketAddr::new(ip, port), expect), false))
+    }
+
+    /// Monitors the running services until one fails or [`GroupRunner::stop_monitoring`] is called.
+    pub fn start_monitoring(self: &Arc<Self>) {
+        let runner = Arc::clone(self);
+        let task = Task::spawn(async move {
+            let (at, why) = monitor::group(&runner).await;
+            let now = Instant::now();
+            (runner.memory().failed, runner.memory().failed_at) = (Some(at), Some(now));
+            runner.shared.failed(runner.id, why);
+        });
+        self.memory().watching = Some(task);
+    }
+
+    /// Polls a group that failed to stop, and reports if it stops after all. [`GroupRunner::stop_monitoring`] cancels this.
+    pub fn await_end(self: &Arc<Self>) {
+        let runner = Arc::clone(self);
+        let task = Task::spawn(async move {
+            loop {
+                tokio::time::sleep(STUCK_POLL).await;
+                if runner.has_ended().await {
+                    let _ = runner.shared.reports.send(TaskReport::Input(Input::EndedAfterAll { group: runner.id }));
+                    return;
+                }
+            }
+        });
+        self.memory().watching = Some(task);
+    }
+
+    /// Cancels monitoring and any running standby check.
+    pub fn stop_monitoring(&self) {
+        self.memory().watching = None;
+        self.memory().standby_check = None;
+    }
+
+    /// Repeats the announcements of all addresses of the group until [`GroupRunner::stop_announcing`].
+    pub fn start_announcing(&self) {
+        let (specs, mut memory) = (self.specs(), self.memory());
+        if !specs.is_empty() {
+            (memory.adopted, memory.announcing) = (false, Some(self.shared.network.keep_announcing(specs)));
+        }
+    }
+
+    /// Whether the periodic announcements are running.
+    pub fn announces(&self) -> bool {
+        self.memory().announcing.is_some()
+    }
+
+    /// Cancels the periodic announcements.
+    pub fn stop_announcing(&self) {
+        let mut memory = self.memory();
+        memory.adopted = false;
+        memory.announcing = None;
+    }
+}

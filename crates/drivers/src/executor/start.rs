@@ -1,0 +1,266 @@
+//! Starts a group's members from left to right, skipping those that already run. The first failure rolls back the whole
+//! group.
+
+use super::error::{MemberStartError, StuckMember, UnverifiedStart, stop_outcome};
+use super::member::GroupMember;
+use super::order::StopOrder;
+use super::preflight::address_problem;
+use super::runner::{GroupPresence, GroupRunner};
+use super::shared_services::SharedServiceGuard;
+use super::stop::{StopCause, StopScope};
+use crate::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, ServiceAgent};
+use crate::native::mailto::MailOccasion;
+use crate::services::ServiceActivity;
+use crate::task::poll_until;
+use std::time::Duration;
+use systole_core::JobOutcome;
+use systole_host::machine::processes::ticks_now;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::decision::{DecisionStage, StageKind};
+use systole_sys::wait::monotonic_ns;
+
+/// How many times a start is retried after being killed from outside.
+const KILLED_MAX: usize = 2;
+/// After a failed start, a primary waits this long for the peer to catch up. Then the start is tried again here.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+const CATCH_UP_POLL: Duration = Duration::from_millis(50);
+
+impl GroupRunner {
+    /// Starts only the warm members.
+    pub async fn warm(&self) -> JobOutcome {
+        self.memory().cold = false;
+        if let Err(stuck) = self.stop_failed().await {
+            return stop_outcome(&[stuck]);
+        }
+        let mut failed = None;
+        for (at, member) in self.members.iter().enumerate().filter(|(_, member)| member.is_warm()) {
+            if let Err(why) = self.start_member(at, member, false).await {
+                failed = Some(format!("{}: {why}", member.words()));
+                break;
+            }
+        }
+        let failed = match failed {
+            None => self.verify().await.err().map(|error| error.to_string()),
+            failed => failed,
+        };
+        let Some(why) = failed else {
+            self.memory().ready = true;
+            return JobOutcome::Done;
+        };
+        let why = match self.nonlocal_bind_advice(&why) {
+            Some(cure) => format!("{why}; {cure}"),
+            None => why,
+        };
+        self.log(LogLevel::Error, format!("{why}; stopping the warm services of {}", self.key));
+        match self.stop(StopScope::Warm, StopOrder::Reverse).await {
+            JobOutcome::Stuck { why: left } => {
+                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+            }
+            _ => JobOutcome::Failed { why },
+        }
+    }
+
+    /// Starts the whole group, or restarts it from its failed member on.
+    pub async fn start(&self) -> JobOutcome {
+        let was_held =
+            std::mem::replace(&mut self.memory().knowledge, GroupPresence::Present) == GroupPresence::Present;
+        let restarted = match self.stop_failed().await {
+            Ok(restarted) => restarted,
+            Err(stuck) => return stop_outcome(&[stuck]),
+        };
+        if let Err(stuck) = self.stop_removed_resources(StopOrder::Reverse).await {
+            return stop_outcome(&stuck);
+        }
+        let mut changed = !was_held;
+        for (at, member) in self.members.iter().enumerate() {
+            match self.start_member(at, member, changed && !restarted).await {
+                Ok(started) => changed |= started,
+                Err(why) => return self.roll_back(at, format!("{}: {why}", member.words())).await,
+            }
+        }
+        if let Err(error) = self.verify().await {
+            return self.roll_back(error.at, error.to_string()).await;
+        }
+        self.memory().ready = self.is_warm();
+        self.note_routes();
+        self.start_announcing();
+        JobOutcome::Done
+    }
+
+    /// Stops the failed member and those after it, for a restart. Earlier members, such as the address, stay up.
+    /// Returns whether a member had failed.
+    async fn stop_failed(&self) -> Result<bool, StuckMember> {
+        let Some(failed) = self.memory().failed else { return Ok(false) };
+        // On a standby only the warm members run.
+        let held = self.is_held();
+        for (at, member) in self.members.iter().enumerate().skip(failed).rev() {
+            if !matches!(member, GroupMember::Mail(_)) && (held || member.is_warm()) {
+                let cause = if at == failed { StopCause::Failed } else { StopCause::From(failed) };
+                self.stop_member(at, member, true, cause).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Starts one member. Returns false if it was already running.
+    async fn start_member(&self, at: usize, member: &GroupMember, changed: bool) -> Result<bool, MemberStartError> {
+        match member {
+            GroupMember::Broken { why, .. } => Err(why.clone().into()),
+            GroupMember::Addresses { specs, .. } => {
+                let taken = self.shared.network.take(specs).await.map_err(|error| match address_problem(specs) {
+                    Some(cause) => MemberStartError::Ipv6(cause),
+                    None => MemberStartError::Network(error),
+                })?;
+                if let Some(why) = taken.unannounced {
+                    self.log(LogLevel::Warn, why.to_string());
+                }
+                for (mark, at_ns) in [(StageKind::AddressUp, taken.up_ns), (StageKind::Announced, taken.announced_ns)] {
+                    self.reached(DecisionStage { mark, of: Some(member.short()), at_ns, took_ns: None });
+                }
+                Ok(!taken.before)
+            }
+            GroupMember::Mail(mail) => {
+                if changed {
+                    self.send(mail, MailOccasion::Started);
+                }
+                Ok(false)
+            }
+            // The warm service was monitored until this job began. If it has died since, monitoring will notice.
+            GroupMember::Agent(agent) if agent.is_warm() && self.memory().ready => Ok(false),
+            GroupMember::Agent(agent) => {
+                let handling = self.lock_shared_service(at).await;
+                self.memory().released.remove(&at);
+                self.learn_of_others(at);
+                let started = self.start_agent(at, agent).await;
+                SharedServiceGuard::end(handling, matches!(started, Ok(true)));
+                started
+            }
+        }
+    }
+
+    async fn start_agent(&self, at: usize, agent: &ServiceAgent) -> Result<bool, MemberStartError> {
+        let begun_ns = monotonic_ns();
+        let _told = self.under_way(at, agent, ServiceActivity::Starting);
+        match agent.status(&self.turn).await {
+            AgentStatus::Running | AgentStatus::Degraded(_) => return Ok(false),
+            AgentStatus::Absent(status) => return Err(MemberStartError::AgentAbsent { status }),
+            // Starting is idempotent, and reports the cause if the fault is real.
+            AgentStatus::Unknown(why) | AgentStatus::Partial(why) => {
+                self.log(LogLevel::Warn, format!("{}: {why}", agent.word))
+            }
+            // Do not start a service twice just because its status is inconclusive.
+            AgentStatus::Inconclusive if self.memory().up.contains(&at) => return Ok(false),
+            AgentStatus::Stopped | AgentStatus::Inconclusive => {}
+        }
+        self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Start)));
+        self.memory().started.insert(at);
+        self.memory().up.remove(&at);
+        self.memory().reported_running.remove(&at);
+        let first_tick = ticks_now();
+        let mut started = self.start_with_retries(agent).await?;
+        if agent.exited_after_start(&self.turn).await {
+            self.log(LogLevel::Warn, format!("{}: {}; retrying", agent.word, MemberStartError::Exited));
+            // Stop first: if systemd runs the script, the unit is still active and a start would do nothing.
+            let _ = agent.stop(agent.stop_limit().await, &self.turn).await;
+            started = self.start_with_retries(agent).await?;
+            if agent.exited_after_start(&self.turn).await {
+                return Err(MemberStartError::Exited);
+            }
+        }
+        self.reached(DecisionStage::worked(StageKind::Started, agent.word.clone(), begun_ns));
+        self.log_output(agent, AgentAction::Start, &started.output);
+        self.memory().up.insert(at);
+        self.memory().start_ticks.insert(at, first_tick..=ticks_now());
+        if let Some(left) = started.left {
+            self.memory().left.insert(at, left);
+        }
+        Ok(true)
+    }
+
+    /// Runs the start action, and retries if it is killed from outside.
+    async fn start_with_retries(&self, agent: &ServiceAgent) -> Result<ActionOutput, MemberStartError> {
+        let mut started = agent.start(&self.turn).await;
+        for _ in 0..KILLED_MAX {
+            let Err(failure @ ActionFailure { killed: true, .. }) = &started else { break };
+            self.log(LogLevel::Warn, format!("{}: {failure}; it was killed by another process, retrying", agent.word));
+            started = agent.start(&self.turn).await;
+        }
+        match started {
+            Ok(started) => Ok(started),
+            // The start may have failed because something else started the service meanwhile.
+            Err(failure)
+                if matches!(agent.status(&self.turn).await, AgentStatus::Running | AgentStatus::Degraded(_)) =>
+            {
+                self.log(LogLevel::Warn, format!("{}: {failure}; ignored because the service is running", agent.word));
+                Ok(ActionOutput::default())
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    /// Verifies each started service by its status. A mismatch is a failure only for OCF agents, because scripts may be
+    /// slow to write a pid file or may lack `status`.
+    async fn verify(&self) -> Result<(), UnverifiedStart> {
+        let started = self.memory().started.clone();
+        for (at, member) in self.members.iter().enumerate() {
+            let GroupMember::Agent(agent) = member else { continue };
+            if !started.contains(&at)
+                || !agent.has_usable_status()
+                || agent.proves_its_start()
+                || agent.is_warm() && self.memory().ready
+            {
+                continue;
+            }
+            let error = match agent.status(&self.turn).await {
+                AgentStatus::Running | AgentStatus::Degraded(_) => {
+                    // If `status` is the only health check, this is its first success.
+                    if agent.interval().await.is_some() {
+                        self.reached(DecisionStage::answered(agent.word.clone()));
+                    }
+                    continue;
+                }
+                AgentStatus::Stopped | AgentStatus::Inconclusive => MemberStartError::NotRunning,
+                AgentStatus::Absent(status) | AgentStatus::Unknown(status) | AgentStatus::Partial(status) => {
+                    MemberStartError::Unconfirmed { status }
+                }
+            };
+            let unverified = UnverifiedStart { at, member: agent.word.clone(), error };
+            if agent.status_is_exact() {
+                return Err(unverified);
+            }
+            self.log(LogLevel::Warn, unverified.to_string());
+        }
+        Ok(())
+    }
+
+    /// A primary that has committed without its replica must stay up until that is in sync, or the group could not go back.
+    async fn let_peer_catch_up(&self, failed: usize, why: &str) {
+        let is_needed =
+            || (0..failed).filter_map(|at| self.agent(at)?.copy.as_ref()).any(|copy| copy.is_needed_by_peer());
+        if is_needed() {
+            self.log(LogLevel::Warn, format!("{why}; {} stays here until the peer's replica is in sync", self.key));
+            poll_until(CATCH_UP_TIMEOUT, CATCH_UP_POLL, || !is_needed()).await;
+        }
+    }
+
+    /// Rolls back a failed start. Stops the started members, the failed one, which may be partly up, and any later
+    /// member that is running.
+    async fn roll_back(&self, failed: usize, why: String) -> JobOutcome {
+        self.let_peer_catch_up(failed, &why).await;
+        self.log(LogLevel::Error, format!("{why}; rolling back the start of {}", self.key));
+        let mut stuck = Vec::new();
+        for (at, member) in self.members.iter().enumerate().rev() {
+            // A member that we started may be running even if its status does not show it.
+            if at > failed && !self.memory().started.contains(&at) && self.is_idle(at, member).await {
+                continue;
+            }
+            stuck.extend(self.stop_member(at, member, true, StopCause::From(0)).await.err());
+        }
+        match self.conclude_stop(StopScope::All, &stuck) {
+            JobOutcome::Stuck { why: left } => {
+                JobOutcome::Stuck { why: format!("{why}; the rollback also failed: {left}") }
+            }
+            _ => JobOutcome::Failed { why },
+        }
+    }
+}

@@ -1,0 +1,283 @@
+//! Stops a group's members from right to left, continuing after failures. Each stop is retried until its timeout, and
+//! then the service's processes are killed.
+
+use super::error::{MemberStopError, StuckMember, stop_outcome};
+use super::member::GroupMember;
+use super::order::StopOrder;
+use super::runner::{GroupPresence, GroupRunner};
+use super::shared_services::{DiskMember, SharedServiceGuard};
+use crate::agent::{AgentAction, AgentStatus, ServiceAgent};
+use crate::native::mailto::{MailOccasion, MailTo};
+use crate::services::ServiceActivity;
+use crate::task::poll_until;
+use rustix::process::Signal;
+use std::time::Duration;
+use systole_core::JobOutcome;
+use systole_host::machine::processes::LeftoverGroup;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::decision::{DecisionStage, StageKind};
+use systole_sys::wait::monotonic_ns;
+use tokio::time::Instant;
+
+/// The delays between stop attempts. The last is Heartbeat's; the first are shorter because many faults are brief.
+const RETRY: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(400), Duration::from_secs(1)];
+/// No new attempt starts after this time.
+const RETRY_WINDOW: Duration = Duration::from_secs(60);
+/// How long to wait for a service's processes to exit after SIGTERM, and again after SIGKILL.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The polling interval while waiting for them.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The members that a stop applies to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopScope {
+    All,
+    /// Members that run only on the active node.
+    Moving,
+    /// Members that run on every node.
+    Warm,
+}
+
+impl StopScope {
+    fn has(self, member: &GroupMember) -> bool {
+        match self {
+            StopScope::All => true,
+            StopScope::Moving => !member.is_warm(),
+            StopScope::Warm => member.is_warm(),
+        }
+    }
+}
+
+/// Why a member is stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StopCause {
+    /// The member has failed and will be restarted.
+    Failed,
+    /// All members from this index on are being stopped.
+    From(usize),
+}
+
+impl GroupRunner {
+    /// Stops the members in `part`, after any resources that were removed from the group.
+    pub async fn stop(&self, part: StopScope, order: StopOrder) -> JobOutcome {
+        let earlier = if part == StopScope::Warm { Ok(()) } else { self.stop_removed_resources(order).await };
+        let mut stuck = earlier.err().unwrap_or_default();
+        stuck.extend(self.stop_members(part, order).await);
+        self.conclude_stop(part, &stuck)
+    }
+
+    /// Stops the members in `part`, continuing after failures. Returns those that may still be running.
+    pub async fn stop_members(&self, part: StopScope, order: StopOrder) -> Vec<StuckMember> {
+        let mut stuck = Vec::new();
+        let was_held = self.memory().knowledge == GroupPresence::Present;
+        for (at, member) in order.of(&self.members).into_iter().filter(|(_, member)| part.has(member)) {
+            let begun_ns = monotonic_ns();
+            stuck.extend(self.stop_member(at, member, was_held, StopCause::From(0)).await.err());
+            if matches!(member, GroupMember::Addresses { .. } | GroupMember::Agent(_)) {
+                self.reached(DecisionStage::worked(StageKind::Stopped, member.short(), begun_ns));
+            }
+        }
+        stuck
+    }
+
+    /// Records the result of a stop, and returns the job's outcome.
+    pub fn conclude_stop(&self, part: StopScope, stuck: &[StuckMember]) -> JobOutcome {
+        let mut memory = self.memory();
+        if part != StopScope::Warm {
+            memory.knowledge = if stuck.is_empty() { GroupPresence::Absent } else { GroupPresence::Present };
+        }
+        if part != StopScope::Moving {
+            memory.cold = stuck.is_empty();
+        }
+        stop_outcome(stuck)
+    }
+
+    /// Stops one member.
+    ///
+    /// # Errors
+    /// Fails if the member may still be running.
+    pub async fn stop_member(
+        &self,
+        at: usize,
+        member: &GroupMember,
+        was_held: bool,
+        cause: StopCause,
+    ) -> Result<(), StuckMember> {
+        let result = match member {
+            GroupMember::Broken { .. } => Ok(()),
+            GroupMember::Mail(mail) => {
+                if was_held {
+                    self.send(mail, MailOccasion::Stopped);
+                }
+                Ok(())
+            }
+            GroupMember::Addresses { specs, .. } => {
+                self.stop_announcing();
+                self.shared.network.release(specs).map_err(MemberStopError::Network)
+            }
+            GroupMember::Agent(agent) => {
+                let handling = self.lock_shared_service(at).await;
+                self.memory().released.insert(at);
+                let stopped =
+                    if self.leave_to_other_group(at, agent, cause) { Ok(()) } else { self.stop_agent(at, agent).await };
+                SharedServiceGuard::end(handling, false);
+                stopped
+            }
+        };
+        result.map_err(|error| StuckMember::new(member, error))
+    }
+
+    /// Leaves a shared service running if another group needs it, and returns whether it did. An exclusive disk always
+    /// stops, because another node is about to use it. So does a service that depends on a stopping disk.
+    fn leave_to_other_group(&self, at: usize, agent: &ServiceAgent, cause: StopCause) -> bool {
+        let Some(other) = self.other_user(at) else { return false };
+        let (stays, why) = match cause {
+            StopCause::Failed => (self.was_restarted_by_other_group(at), "was already restarted for group"),
+            StopCause::From(first) => {
+                let goes = |disk: &DiskMember| disk.exclusive || disk.at < at && self.other_user(disk.at).is_none();
+                let below = self.disks.iter().filter(|disk| (first..=at).contains(&disk.at));
+                (!below.into_iter().any(goes), "keeps running for group")
+            }
+        };
+        if stays {
+            self.log(LogLevel::Info, format!("{} {why} {}", agent.word, other.key));
+            let mut memory = self.memory();
+            memory.ready &= !agent.is_warm();
+            memory.failed.take_if(|failed| *failed == at);
+            memory.forget(at);
+        }
+        stays
+    }
+
+    async fn stop_agent(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
+        let _told = self.under_way(at, agent, ServiceActivity::Stopping);
+        self.report_state(at, agent, None);
+        let result = match self.try_to_stop(at, agent).await {
+            Err(why) => self.force(at, agent, why).await,
+            stopped => stopped,
+        };
+        let result = match result {
+            Err(why) if agent.ignores_failed_stops() => {
+                let text = format!(
+                    "{}: {why}; it may still be running, but is treated as stopped (stop-fail ignore)",
+                    agent.word
+                );
+                self.log(LogLevel::Crit, text);
+                Ok(())
+            }
+            result => result,
+        };
+        let mut memory = self.memory();
+        memory.ready &= !agent.is_warm();
+        memory.failed.take_if(|failed| *failed == at);
+        if result.is_ok() {
+            memory.forget(at);
+        }
+        drop(memory);
+        result
+    }
+
+    /// Retries the stop until its timeout. Each result, good or bad, is verified by the service's status.
+    async fn try_to_stop(&self, at: usize, agent: &ServiceAgent) -> Result<(), MemberStopError> {
+        let has_failed = self.memory().failed == Some(at);
+        let limit = match agent.stop_timeout_after_failure() {
+            Some(short) if has_failed => short,
+            _ => agent.stop_limit().await,
+        };
+        let begun = Instant::now();
+        // One attempt may use the whole timeout, but quick failures are not retried for that long.
+        let (end, last) = (begun + limit, begun + limit.min(RETRY_WINDOW));
+        let (mut pauses, mut before) = (pauses(), None);
+        self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Stop)));
+        loop {
+            let result = agent.stop(end.saturating_duration_since(Instant::now()), &self.turn).await;
+            let why = match (result, agent.status(&self.turn).await) {
+                (Ok(stopped), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
+                    self.log_output(agent, AgentAction::Stop, &stopped.output);
+                    return Ok(());
+                }
+                (Ok(_), AgentStatus::Unknown(why)) => {
+                    self.log(
+                        LogLevel::Warn,
+                        format!("{}: stop succeeded but cannot be verified, assuming it is stopped: {why}", agent.word),
+                    );
+                    return Ok(());
+                }
+                // The status is inconclusive, but processes from the start are still alive.
+                (Err(failure), AgentStatus::Inconclusive)
+                    if self.memory().left.get(&at).is_some_and(LeftoverGroup::is_alive) =>
+                {
+                    MemberStopError::Action(failure)
+                }
+                (Err(failure), AgentStatus::Stopped | AgentStatus::Inconclusive) => {
+                    self.log(
+                        LogLevel::Warn,
+                        format!("{}: {failure}; ignored because the service is not running", agent.word),
+                    );
+                    return Ok(());
+                }
+                (_, AgentStatus::Absent(why)) if !self.memory().has_run(at) => {
+                    self.log(LogLevel::Warn, format!("{}: nothing to stop: {why}", agent.word));
+                    return Ok(());
+                }
+                (Ok(_), AgentStatus::Running | AgentStatus::Degraded(_)) => MemberStopError::StillRunning,
+                (Ok(_), AgentStatus::Partial(status) | AgentStatus::Absent(status)) => {
+                    MemberStopError::Unconfirmed { status }
+                }
+                (Err(failure), _) => MemberStopError::Action(failure),
+            };
+            // If the timeout cut this attempt short, the previous error is more informative.
+            let why = if Instant::now() >= end { before.take().unwrap_or(why) } else { why };
+            let pause = pauses.next().unwrap_or_default();
+            if Instant::now() + pause >= last {
+                return Err(why);
+            }
+            self.log(LogLevel::Warn, format!("{}: {why}; trying again", agent.word));
+            before = Some(why);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Sends SIGTERM and then SIGKILL to the processes from the service's start, and checks its status again.
+    async fn force(&self, at: usize, agent: &ServiceAgent, why: MemberStopError) -> Result<(), MemberStopError> {
+        let left = self.memory().left.get(&at).cloned();
+        let Some(left) = left.filter(LeftoverGroup::is_alive) else { return Err(why) };
+        self.log(LogLevel::Error, format!("{}: {why}; killing its processes", agent.word));
+        let gone = || poll_until(SIGNAL_TIMEOUT, POLL_INTERVAL, || !left.is_alive());
+        left.signal(Signal::TERM);
+        if !gone().await {
+            left.signal(Signal::KILL);
+            gone().await;
+        }
+        // Zombies may look alive until init has reaped them.
+        let end = Instant::now() + SIGNAL_TIMEOUT;
+        for pause in pauses() {
+            if matches!(agent.status(&self.turn).await, AgentStatus::Stopped | AgentStatus::Inconclusive) {
+                return Ok(());
+            }
+            if Instant::now() + pause > end {
+                break;
+            }
+            tokio::time::sleep(pause).await;
+        }
+        Err(why)
+    }
+
+    /// Writes an agent's output to the debug log.
+    pub fn log_output(&self, agent: &ServiceAgent, action: AgentAction, said: &str) {
+        if !said.is_empty() {
+            self.log(LogLevel::Debug, format!("{} {} output: {said}", agent.word, action.word()));
+        }
+    }
+
+    /// Sends a `MailTo` notification in the background.
+    pub fn send(&self, mail: &MailTo, occasion: MailOccasion) {
+        let shared = std::sync::Arc::clone(&self.shared);
+        mail.send(occasion, move |level, text| shared.log(level, text));
+    }
+}
+
+fn pauses() -> impl Iterator<Item = Duration> {
+    let [first, second, rest] = RETRY;
+    [first, second].into_iter().chain(std::iter::repeat(rest))
+}

@@ -1,0 +1,140 @@
+//! Fence devices. One task per peer executes the core's fence requests, and polls the devices in between.
+
+mod agent;
+pub mod driver;
+mod error;
+mod health;
+mod http;
+mod program;
+mod secrets;
+mod stonith;
+mod test_results;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+pub use error::FenceError;
+
+use crate::requests::HeartRequest;
+use crate::task::{Locked, Task};
+use crate::work::TaskReport;
+use driver::FenceDriver;
+use health::DeviceHealth;
+use std::collections::BTreeMap;
+use std::path::Path;
+use systole_config::Configuration;
+use systole_core::readiness::SafeguardCheck;
+use systole_core::{Input, NetworkResponse, NodeName};
+use systole_protocol::{FenceDeviceStatus, Finding, FindingKind};
+use test_results::FenceTestMonitor;
+use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
+use worker::{FenceTiming, FenceWorker};
+
+/// The queue length per peer. The core sends one request at a time, and another only after a timeout.
+const QUEUE_LENGTH: usize = 4;
+
+/// The fence tasks for all peers.
+#[derive(Debug)]
+pub struct FenceManager {
+    keepers: BTreeMap<NodeName, (Sender<bool>, Task)>,
+    tested: FenceHealth,
+    reports: UnboundedSender<TaskReport>,
+}
+
+/// The health of all fence devices, for the status.
+#[derive(Debug, Clone, Default)]
+pub struct FenceHealth(Vec<Locked<DeviceHealth>>);
+
+impl FenceHealth {
+    /// Returns the status of each device in use.
+    pub fn statuses(&self) -> Vec<FenceDeviceStatus> {
+        self.0.iter().filter_map(|evidence| evidence.lock().status()).collect()
+    }
+
+    /// Returns the readiness check of each device in use.
+    pub fn checks(&self) -> Vec<SafeguardCheck> {
+        self.0.iter().filter_map(|evidence| evidence.lock().check()).collect()
+    }
+}
+
+impl FenceManager {
+    /// Starts the tasks, which poll their devices immediately. `asker` is used to request the cluster status.
+    pub fn start(
+        configuration: &Configuration,
+        state_dir: &Path,
+        asker: &Sender<HeartRequest>,
+        reports: &UnboundedSender<TaskReport>,
+    ) -> FenceManager {
+        for line in &configuration.idle_fence_lines {
+            let text = format!(
+                "the fence device in line {line} of ha.cf names no node of this cluster, so it is never used. \
+                 Run: systole check"
+            );
+            let _ = reports.send(TaskReport::Found(Finding::new(FindingKind::FenceLine.of(line), text)));
+        }
+        for finding in configuration.core.nodes.iter().filter_map(|node| bmc_only_remark(configuration, node)) {
+            let _ = reports.send(TaskReport::Found(finding));
+        }
+        FenceManager::paced(configuration, state_dir, asker, reports, FenceTiming::of(&configuration.core.timing))
+    }
+
+    fn paced(
+        configuration: &Configuration,
+        state_dir: &Path,
+        asker: &Sender<HeartRequest>,
+        reports: &UnboundedSender<TaskReport>,
+        pace: FenceTiming,
+    ) -> FenceManager {
+        let mut fences =
+            FenceManager { keepers: BTreeMap::new(), tested: FenceHealth::default(), reports: reports.clone() };
+        for node in configuration.core.nodes.iter().filter(|node| **node != configuration.core.me) {
+            let switches = FenceDriver::all_of(configuration, node);
+            if !switches.is_empty() {
+                let with_evidence = |(switch, number)| {
+                    let evidence = Locked::new(DeviceHealth::new(node, number, &switch));
+                    (switch, evidence)
+                };
+                let devices: Vec<_> = switches.into_iter().zip(1..).map(with_evidence).collect();
+                fences.tested.0.extend(devices.iter().map(|(_, evidence)| evidence.clone()));
+                let switch_tests = FenceTestMonitor::new(configuration, node, &devices, state_dir, reports.clone());
+                let keeper = FenceWorker::new(node, devices, asker.clone(), reports.clone(), pace);
+                let (ask, questions) = channel(QUEUE_LENGTH);
+                fences.keepers.insert(node.clone(), (ask, Task::spawn(keeper.serve(switch_tests, questions))));
+            }
+        }
+        fences
+    }
+
+    /// Fences the node if `shoot` is set, otherwise only checks whether it is off. Each request gets exactly one reply.
+    pub fn request(&self, node: NodeName, shoot: bool) {
+        let why = match self.keepers.get(&node).map(|(keeper, _)| keeper.try_send(shoot)) {
+            Some(Ok(())) => return,
+            Some(Err(_)) => FenceError::Busy,
+            None => FenceError::NoDevice,
+        };
+        let _ = self.reports.send(answer(node, Err(why)));
+    }
+
+    /// Returns a live view of the devices' health.
+    pub fn tested(&self) -> FenceHealth {
+        self.tested.clone()
+    }
+}
+
+/// Returns a remark if a peer's only fence device is its BMC.
+fn bmc_only_remark(configuration: &Configuration, node: &NodeName) -> Option<Finding> {
+    let mut fences = configuration.fences.iter().filter(|fence| fence.node == *node).peekable();
+    if *node == configuration.core.me || fences.peek().is_none() || !fences.all(|fence| fence.device.is_bmc()) {
+        return None;
+    }
+    let text = format!(
+        "the only fence device of {node} is its BMC. If both lose power, failover waits for `systole takeover \
+         --now`: add a second fence line for a switched plug"
+    );
+    Some(Finding { remark: true, ..Finding::new(FindingKind::Bmc.of(node), text) })
+}
+
+fn answer(node: NodeName, off: Result<(), FenceError>) -> TaskReport {
+    let off = off.map_err(|error| error.to_string());
+    TaskReport::Input(Input::Reply(NetworkResponse::Fenced { node, off }))
+}

@@ -1,0 +1,115 @@
+//! Follows the results of `systole fence test` for one node, and reports a fence that must not be trusted without one.
+//! The command writes its results to a file, because it also works without a daemon.
+
+use super::driver::FenceDriver;
+use super::health::DeviceHealth;
+use crate::task::Locked;
+use crate::work::TaskReport;
+use std::path::{Path, PathBuf};
+use systole_config::{Configuration, NodeFence};
+use systole_core::NodeName;
+use systole_core::level::StorageKind;
+use systole_host::state::fences;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Monitors the test results for the devices of one peer.
+#[derive(Debug)]
+pub struct FenceTestMonitor {
+    node: NodeName,
+    state_dir: PathBuf,
+    devices: Vec<MonitoredDevice>,
+    /// The first group with a shared disk that the node may run.
+    shared_disk: Option<String>,
+    reports: UnboundedSender<TaskReport>,
+}
+
+#[derive(Debug)]
+struct MonitoredDevice {
+    fingerprint: String,
+    evidence: Locked<DeviceHealth>,
+    /// Another node whose fence line names the same plug.
+    also_for: Option<NodeName>,
+}
+
+impl FenceTestMonitor {
+    /// Creates the monitor without reading the results yet.
+    pub fn new(
+        configuration: &Configuration,
+        node: &NodeName,
+        devices: &[(FenceDriver, Locked<DeviceHealth>)],
+        state_dir: &Path,
+        reports: UnboundedSender<TaskReport>,
+    ) -> FenceTestMonitor {
+        let device = |(switch, evidence): &(FenceDriver, Locked<DeviceHealth>)| {
+            let is_twin = |fence: &&NodeFence| fence.node != *node && switch.is_same_plug(&fence.device);
+            let also_for = configuration.fences.iter().find(is_twin).map(|fence| fence.node.clone());
+            MonitoredDevice { fingerprint: switch.fingerprint(), evidence: evidence.clone(), also_for }
+        };
+        let mut groups = configuration.safeguards().groups.into_iter().filter(|group| group.nodes.contains(node));
+        let shared =
+            groups.find(|group| matches!(group.storage, StorageKind::SharedDisk | StorageKind::UnsafeSharedDisk));
+        let shared_disk = shared.map(|group| group.label);
+        let devices = devices.iter().map(device).collect();
+        FenceTestMonitor { node: node.clone(), state_dir: state_dir.to_owned(), devices, shared_disk, reports }
+    }
+
+    /// Reloads the results and updates the findings. While the file is unreadable, the previous results apply.
+    pub async fn refresh(&self) {
+        self.save_refusals().await;
+        let state_dir = self.state_dir.clone();
+        if let Ok(Some(results)) = tokio::task::spawn_blocking(move || fences::read(&state_dir)).await {
+            for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
+                let (result, mut evidence) = (results.get(fingerprint).cloned().unwrap_or_default(), evidence.lock());
+                let refusal = if evidence.refusal_unsaved {
+                    evidence.refusal.clone()
+                } else {
+                    fences::refusal(&results, fingerprint)
+                };
+                if (&evidence.switch_test, &evidence.refusal) != (&result, &refusal) {
+                    (evidence.switch_test, evidence.refusal) = (result, refusal);
+                    let _ = self.reports.send(evidence.report());
+                }
+            }
+        }
+        let about = FindingKind::FenceTest.of(&self.node);
+        let _ = self.reports.send(match self.missing_test() {
+            Some(text) => TaskReport::Found(Finding::new(about, text)),
+            None => TaskReport::Resolved(about),
+        });
+    }
+
+    async fn save_refusals(&self) {
+        for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
+            if !std::mem::take(&mut evidence.lock().refusal_unsaved) {
+                continue;
+            }
+            let (state_dir, fingerprint, why) =
+                (self.state_dir.clone(), fingerprint.clone(), evidence.lock().refusal.clone());
+            let saved =
+                tokio::task::spawn_blocking(move || fences::record_refusal(&state_dir, &fingerprint, why)).await;
+            evidence.lock().refusal_unsaved |= !matches!(saved, Ok(Ok(())));
+        }
+    }
+
+    /// Explains why a test is required, if it is. A passed test also excuses two identical fence lines, because one
+    /// address may lead to a different device from each node.
+    fn missing_test(&self) -> Option<String> {
+        let (node, is_unproven) =
+            (&self.node, |device: &MonitoredDevice| !device.evidence.lock().switch_test.is_passed());
+        if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
+            return Some(format!(
+                "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \
+                 node. Run: systole check"
+            ));
+        }
+        if !self.devices.iter().all(is_unproven) {
+            return None;
+        }
+        let group = self.shared_disk.as_ref()?;
+        Some(format!(
+            "{group} has a shared disk, and no fence device of {node} has passed a test. When it is safe to \
+             power {node} off, run on this node: systole fence test {node}"
+        ))
+    }
+}

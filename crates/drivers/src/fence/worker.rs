@@ -1,0 +1,252 @@
+//! Manages the fence devices of one peer: tries them in order, powers the peer on again afterwards, and polls them
+//! while idle.
+
+use super::driver::{FenceDriver, POWER_CYCLE_DELAY, PowerState};
+use super::health::{DeviceHealth, DevicePoll};
+use super::test_results::FenceTestMonitor;
+use super::{FenceError, answer};
+use crate::requests::HeartRequest;
+use crate::task::{Locked, Task};
+use crate::work::TaskReport;
+use std::time::Duration;
+use systole_core::{ClusterRequest, ClusterResponse, NodeName, Timing};
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::time::ms;
+use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+/// The first status request is not overdue before this, because the speed of the device is not known yet.
+const FIRST_OVERDUE: Duration = Duration::from_secs(10);
+const STATUS_WITHIN: Duration = Duration::from_secs(2);
+/// The shortest pause between two good status requests, and the longest between two that fail.
+const SHORTEST_PAUSE: Duration = Duration::from_secs(2);
+const LONGEST_RETRY: Duration = Duration::from_secs(300);
+/// A pause is at least this many times as long as the request before it, so that a slow agent or board is not kept busy.
+const IDLE_FACTOR: u32 = 5;
+
+/// The polling intervals and delays of a fence task.
+#[derive(Debug, Clone, Copy)]
+pub struct FenceTiming {
+    /// The interval between successful polls.
+    pub every: Duration,
+    /// The delay after the first failed poll. It doubles, because some BMCs lock out a user after repeated failures.
+    pub again: Duration,
+    /// The least time after which a device without a good answer is reported. With `every` it stays below two deadtimes.
+    pub overdue: Duration,
+    /// The time within which a live node is certain to send a heartbeat.
+    pub beat: Duration,
+    pub rest: Duration,
+}
+
+impl FenceTiming {
+    /// Derives the intervals from `keepalive` and `deadtime`.
+    pub fn of(timing: &Timing) -> FenceTiming {
+        let (every, beat) = (timing.deadtime().max(SHORTEST_PAUSE), 2 * timing.keepalive() + Duration::from_secs(1));
+        FenceTiming {
+            every,
+            again: (every / 2).min(Duration::from_secs(3)),
+            overdue: every * 3 / 4,
+            beat,
+            rest: POWER_CYCLE_DELAY,
+        }
+    }
+}
+
+/// The task that owns the fence devices of one peer.
+#[derive(Debug)]
+pub struct FenceWorker {
+    node: NodeName,
+    devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
+    asker: Sender<HeartRequest>,
+    reports: UnboundedSender<TaskReport>,
+    pace: FenceTiming,
+    /// The devices that were sent an off request. One that timed out may still have executed it.
+    shot: Vec<usize>,
+    /// When to power those devices on again.
+    on_at: Option<Instant>,
+}
+
+impl FenceWorker {
+    /// Creates the task. `devices` are tried in the given order.
+    pub fn new(
+        node: &NodeName,
+        devices: Vec<(FenceDriver, Locked<DeviceHealth>)>,
+        asker: Sender<HeartRequest>,
+        reports: UnboundedSender<TaskReport>,
+        pace: FenceTiming,
+    ) -> FenceWorker {
+        FenceWorker { node: node.clone(), devices, asker, reports, pace, shot: Vec::new(), on_at: None }
+    }
+
+    /// Serves fence requests. A request cancels a running poll, because many devices accept only one client at a time.
+    pub async fn serve(mut self, switch_tests: FenceTestMonitor, mut questions: Receiver<bool>) {
+        // A state directory that hangs must not prevent fencing.
+        let _ = timeout(STATUS_WITHIN, switch_tests.refresh()).await;
+        let (mut test_at, mut again) = (Instant::now(), self.pace.again);
+        let _following = Task::spawn(async move {
+            loop {
+                sleep(again).await;
+                switch_tests.refresh().await;
+            }
+        });
+        let (mut overdue, mut took_before) = (FIRST_OVERDUE, Duration::ZERO);
+        loop {
+            let test = async {
+                sleep_until(test_at).await;
+                (Instant::now(), self.poll_devices(overdue.max(self.pace.overdue)).await)
+            };
+            tokio::select! {
+                biased;
+                question = questions.recv() => {
+                    let Some(shoot) = question else { return };
+                    let off = self.is_off(shoot).await;
+                    if off.is_ok() && !self.shot.is_empty() {
+                        self.on_at = Some(Instant::now() + self.pace.rest);
+                    }
+                    self.report(answer(self.node.clone(), off));
+                }
+                () = sleep_until(self.on_at.unwrap_or(test_at)), if self.on_at.is_some() => self.switch_on().await,
+                (begun, took) = test, if self.on_at.is_none() => match took {
+                    Some(took) => {
+                        // A single slow answer does not make a slow device.
+                        test_at = Instant::now() + self.pause_after(took.min(took_before));
+                        overdue = (self.pause_after(took) * 3 / 4).max(2 * took);
+                        (took_before, again) = (took, self.pace.again);
+                    }
+                    None => (test_at, again) = (begun + again, (2 * again).min(LONGEST_RETRY)),
+                },
+            }
+        }
+    }
+
+    fn pause_after(&self, took: Duration) -> Duration {
+        let configured = self.devices.iter().filter_map(|(switch, _)| switch.every()).max();
+        configured.unwrap_or_else(|| self.pace.every.max(took * IDLE_FACTOR))
+    }
+
+    /// Tries the devices in order until one confirms that the node is off.
+    async fn is_off(&mut self, shoot: bool) -> Result<(), FenceError> {
+        let (mut whys, begun) = (Vec::new(), Instant::now());
+        for at in 0..self.devices.len() {
+            // The node may have recovered, since the previous devices may have taken a minute.
+            if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
+                whys.push("the node is sending heartbeats again, so no other fence device was tried".to_owned());
+                break;
+            }
+            let (switch, evidence) = &self.devices[at];
+            let lies = evidence.lock().lies;
+            let spare = evidence.lock().spare;
+            let failed_test = evidence.lock().switch_test.failure();
+            let off = if spare {
+                continue;
+            } else if let Some(why) = failed_test {
+                Err(FenceError::FailedTest(why))
+            } else if lies && switch.power_state().await != Ok(PowerState::On) {
+                Err(FenceError::FalseOff)
+            } else if shoot {
+                self.shot.retain(|known| *known != at);
+                self.shot.push(at);
+                let off = switch.off().await;
+                evidence.lock().record_attempt(off.as_ref().err().map(FenceError::to_string).as_ref());
+                self.report(evidence.lock().report());
+                off
+            } else {
+                switch.power_state().await.and_then(PowerState::is_off)
+            };
+            let Err(why) = off else {
+                if !whys.is_empty() && shoot {
+                    self.note(
+                        LogLevel::Warn,
+                        format!(
+                            "{switch} switched {} off after other fence devices failed: {}",
+                            self.node,
+                            whys.join("; ")
+                        ),
+                    );
+                }
+                return Ok(());
+            };
+            whys.push(format!("{switch}: {why}"));
+        }
+        Err(FenceError::AllFailed(whys))
+    }
+
+    /// Powers on in reverse order, because a BMC has no power until its plug is on.
+    async fn switch_on(&mut self) {
+        self.on_at = None;
+        for at in std::mem::take(&mut self.shot).into_iter().rev() {
+            let (node, (switch, _)) = (&self.node, &self.devices[at]);
+            match switch.on().await {
+                Ok(said) => self.note(LogLevel::Notice, format!("{node} {said} ({switch})")),
+                Err(why) => self.note(
+                    LogLevel::Error,
+                    format!("{node} may still be off, because fence device {switch} failed to power it on: {why}"),
+                ),
+            }
+        }
+    }
+
+    /// Polls all devices without switching. Returns the total duration if all are healthy.
+    async fn poll_devices(&self, overdue: Duration) -> Option<Duration> {
+        let (mut polls, mut took) = (Vec::new(), Duration::ZERO);
+        for (switch, evidence) in &self.devices {
+            let begun = Instant::now();
+            let power = self.request_status(switch, evidence, overdue).await;
+            took += begun.elapsed();
+            polls.push(match power {
+                Ok(PowerState::Off) if self.reports_false_off(switch).await => DevicePoll::Lied,
+                Ok(power) => DevicePoll::Answered(power),
+                Err(why) => DevicePoll::Failed { why: why.to_string(), begun },
+            });
+        }
+        let known = polls.iter().any(|poll| *poll != DevicePoll::Answered(PowerState::Foreign));
+        for ((_, evidence), poll) in self.devices.iter().zip(polls) {
+            let mut evidence = evidence.lock();
+            evidence.record(poll, known);
+            self.report(evidence.report());
+        }
+        self.devices.iter().all(|(_, evidence)| evidence.lock().answers()).then_some(took)
+    }
+
+    /// Reports a device that is overdue, and goes on waiting for it: the timeout of a request may be a minute.
+    async fn request_status(
+        &self,
+        switch: &FenceDriver,
+        evidence: &Locked<DeviceHealth>,
+        overdue: Duration,
+    ) -> Result<PowerState, FenceError> {
+        let since = evidence.lock().failing_since.unwrap_or_else(Instant::now);
+        let mut request = std::pin::pin!(switch.power_state());
+        if let Ok(power) = timeout_at(since + overdue, &mut request).await {
+            return power;
+        }
+        evidence.lock().record_overdue(since);
+        self.report(evidence.lock().report());
+        request.await
+    }
+
+    /// Returns true if a heartbeat arrives between two "off" responses from the device.
+    async fn reports_false_off(&self, switch: &FenceDriver) -> bool {
+        sleep(self.pace.beat).await;
+        let from = Instant::now();
+        sleep(self.pace.beat).await;
+        self.was_heard_since(from).await && switch.power_state().await == Ok(PowerState::Off)
+    }
+
+    async fn was_heard_since(&self, from: Instant) -> bool {
+        let ((reply, status), span) = (oneshot::channel(), ms(from.elapsed()));
+        let _ = self.asker.try_send(HeartRequest { ask: ClusterRequest::Status, who: "the fence".to_owned(), reply });
+        let Ok(Ok(ClusterResponse::Status(status))) = timeout(STATUS_WITHIN, status).await else { return false };
+        status.nodes.iter().any(|node| node.name == self.node && node.last_beat_ms.is_some_and(|age| age < span))
+    }
+
+    fn note(&self, level: LogLevel, text: String) {
+        self.report(TaskReport::Log { level, text });
+    }
+
+    fn report(&self, report: TaskReport) {
+        // The channel closes when the process exits.
+        let _ = self.reports.send(report);
+    }
+}

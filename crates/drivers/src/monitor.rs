@@ -1,0 +1,302 @@
+//! Monitors running services by exit events, health checks and periodic `status` calls. Each group has one task, which
+//! ends at the first failure. The core decides how to recover.
+
+mod health_check;
+mod server;
+
+pub use health_check::{HealthCheckError, ServiceHealthCheck, http_request, parse_status_line};
+
+use crate::agent::process::{KILL_TIMEOUT, ProcessLock};
+use crate::agent::{AgentStatus, CheckTiming, ServiceAgent};
+use crate::executor::GroupRunner;
+use crate::services::ServiceActivity;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use systole_host::rate_limit::ReportOnce;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::decision::DecisionStage;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The delay before the first check after a start, which shows whether the check suits the service.
+const FIRST: Duration = Duration::from_secs(1);
+/// The initial backoff, and then the time limit, for polling a started service until its first response.
+const SOON: Duration = Duration::from_millis(1);
+const SOON_ENOUGH: Duration = Duration::from_secs(60);
+/// A timeout that fires this late means that this node stalled, not that the service hangs.
+const STARVED: Duration = Duration::from_secs(1);
+
+/// The reason why an agent's status does not count as running.
+#[derive(Debug, thiserror::Error)]
+enum StatusFault {
+    #[error("status reports that it is not running")]
+    NotRunning,
+    #[error("status reports that it is not running as the primary")]
+    NotPrimary,
+    #[error("status reports neither running nor stopped")]
+    Inconclusive,
+    #[error("the service has been {state} for {seconds} s, which Systole did not request")]
+    StuckInTransition { state: String, seconds: u64 },
+    #[error("{status}")]
+    Failed { status: String },
+}
+
+/// Waits until a member fails, and returns its index and the reason. A standby monitors only warm members. Never
+/// returns if nothing is monitored.
+pub async fn group(runner: &Arc<GroupRunner>) -> (usize, String) {
+    let mut members = JoinSet::new();
+    let held = runner.is_held();
+    for at in 0..runner.members.len() {
+        let runner = Arc::clone(runner);
+        members.spawn(async move {
+            match runner.agent(at) {
+                Some(agent) if agent.is_monitored() && (held || agent.is_warm()) => {
+                    (at, member(&runner, at, agent).await)
+                }
+                _ => std::future::pending().await,
+            }
+        });
+    }
+    loop {
+        match members.join_next().await {
+            Some(Ok(failed)) => return failed,
+            // If one task panics, keep monitoring the other members.
+            Some(Err(_)) => {}
+            None => std::future::pending().await,
+        }
+    }
+}
+
+async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
+    let blind = AtomicBool::new(false);
+    let tell = |what: Option<ServiceActivity>| {
+        // A unit without a process is still monitored if it has a custom or a working HTTP check.
+        let asked = || agent.check().0.is_some() || runner.memory().answered.contains(&at);
+        let what = what.filter(|what| *what != ServiceActivity::NotWatched || !asked());
+        if what == Some(ServiceActivity::NotWatched) && !blind.swap(true, Relaxed) {
+            let why = "the unit has no process to monitor, so a failure would go unnoticed; add a `check=` for it";
+            runner.log(LogLevel::Warn, format!("{}: {why}", agent.word));
+        }
+        runner.report_state(at, agent, what);
+    };
+    let why = tokio::select! {
+        why = agent.wait_for_exit(&tell) => why,
+        why = poll_status(runner, at, agent) => why,
+        why = question(runner, at, agent) => why,
+        never = record_first_response(runner, at, agent) => match never {},
+    };
+    format!("{}: {why}", agent.word)
+}
+
+/// Polls a started service to record the time of its first good response. Failures have no effect.
+async fn record_first_response(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Infallible {
+    let (begun, deadline) = (Instant::now(), agent.check_timing().deadline);
+    let mut pause = SOON;
+    while begun.elapsed() < SOON_ENOUGH {
+        if let Some((question, _)) = runner.health_check(agent).await {
+            // Spawning a process every few milliseconds would slow the starting service.
+            if matches!(question, ServiceHealthCheck::Program { .. }) {
+                pause = pause.max(FIRST);
+            }
+            if let Ok(Ok(())) = timeout(deadline, question.run(deadline, &runner.turn)).await {
+                runner.memory().answered.insert(at);
+                runner.reached(DecisionStage::answered(agent.word.clone()));
+                break;
+            }
+        }
+        sleep(pause).await;
+        pause = (pause * 2).min(FIRST);
+    }
+    std::future::pending().await
+}
+
+/// Polls the agent's status until it fails. The group's lock prevents overlapping calls.
+async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
+    let Some(period) = agent.interval().await else { return std::future::pending().await };
+    let (mut pause, mut halfway) = (FIRST.min(period), None);
+    // Every replica script has a `status`, so a primary that fails before its first answer has failed.
+    if !agent.status_is_exact() && agent.copy.is_none() && !runner.memory().reported_running.contains(&at) {
+        if let Err(why) = wait_until_running(runner, at, agent, period, &mut halfway).await {
+            return why.to_string();
+        }
+        pause = period;
+    }
+    loop {
+        match &agent.copy {
+            Some(copy) => _ = timeout(pause, copy.verb_failed()).await,
+            None => sleep(pause).await,
+        }
+        pause = period;
+        let Some(why) = check_status(runner, at, agent, &mut halfway).await else {
+            runner.memory().record_running(at);
+            continue;
+        };
+        // Confirm the failure immediately, because it may be transient.
+        if let Some(again) = check_status(runner, at, agent, &mut halfway).await {
+            return again.to_string();
+        }
+        runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.word));
+    }
+}
+
+/// Waits until a script reports running. Before that, "stopped" proves nothing, because its `status` may be missing or
+/// lag. A script that has reported running after an earlier start must do so within its start timeout.
+async fn wait_until_running(
+    runner: &GroupRunner,
+    at: usize,
+    agent: &ServiceAgent,
+    period: Duration,
+    halfway: &mut Option<Instant>,
+) -> Result<(), StatusFault> {
+    let (begun, mut unwatched) = (Instant::now(), ReportOnce::default());
+    let start_limit = agent.start_limit().await;
+    let limit = runner.memory().ever_reported_running.contains(&at).then_some(start_limit);
+    sleep(FIRST.min(period)).await;
+    while let Some(why) = check_status(runner, at, agent, halfway).await {
+        runner.report_state(
+            at,
+            agent,
+            Some(if limit.is_some() {
+                ServiceActivity::Degraded(why.to_string())
+            } else {
+                ServiceActivity::NotWatched
+            }),
+        );
+        if limit.is_none() && unwatched.begins() {
+            runner.log(
+                LogLevel::Warn,
+                format!("{}: {why}; it is not monitored until its status reports running", agent.word),
+            );
+        }
+        // Calling an unimplemented `status` may have side effects.
+        if !agent.has_usable_status() {
+            agent.disable_status();
+            return std::future::pending().await;
+        }
+        if limit.is_some_and(|limit| begun.elapsed() >= limit) || agent.exited_after_start(&runner.turn).await {
+            return Err(why);
+        }
+        sleep(period).await;
+    }
+    runner.memory().record_running(at);
+    Ok(())
+}
+
+/// Checks the status once. Returns `None` if the service runs, this node stalled, or a transition is still within its
+/// timeout. `halfway` tracks when that transition began.
+async fn check_status(
+    runner: &GroupRunner,
+    at: usize,
+    agent: &ServiceAgent,
+    halfway: &mut Option<Instant>,
+) -> Option<StatusFault> {
+    let (from, limit) = (Instant::now(), agent.status_limit().await);
+    let state = agent.status(&runner.turn).await;
+    // For an OCF agent this state is a failure, not a transition.
+    if let AgentStatus::Partial(state) = &state
+        && !agent.status_is_exact()
+    {
+        let since = halfway.get_or_insert(from).elapsed();
+        runner.report_state(at, agent, Some(ServiceActivity::InTransition(state.clone())));
+        let why = || StatusFault::StuckInTransition { state: state.clone(), seconds: since.as_secs() };
+        return (since >= limit).then(why);
+    }
+    *halfway = None;
+    match state {
+        AgentStatus::Running => runner.report_state(at, agent, None),
+        AgentStatus::Degraded(why) => runner.report_state(at, agent, Some(ServiceActivity::Degraded(why))),
+        AgentStatus::Unknown(_) if from.elapsed() > limit + KILL_TIMEOUT + STARVED => {}
+        AgentStatus::Stopped if agent.copy.is_some() => {
+            return Some(StatusFault::NotPrimary);
+        }
+        AgentStatus::Stopped => return Some(StatusFault::NotRunning),
+        AgentStatus::Inconclusive => return Some(StatusFault::Inconclusive),
+        AgentStatus::Unknown(why) | AgentStatus::Partial(why) | AgentStatus::Absent(why) => {
+            return Some(StatusFault::Failed { status: why });
+        }
+    }
+    None
+}
+
+/// Runs the configured health check, or the default one for a web server, until it fails. The default check may not
+/// suit the service, so it counts only after it has passed once on this node.
+async fn question(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
+    let CheckTiming { period, deadline, settling } = agent.check_timing();
+    let (begun, turn) = (Instant::now(), &runner.turn);
+    let (mut unwatched, mut well) = (ReportOnce::default(), false);
+    let mut pause = FIRST.min(period);
+    loop {
+        sleep(pause).await;
+        pause = period;
+        // A check may become available later, for example once Apache's settings are readable again.
+        let Some((question, counts)) = runner.health_check(agent).await else { continue };
+        let fault = match question {
+            ServiceHealthCheck::Server { at: address } => tokio::select! {
+                fault = server::fault(&question, address, deadline, server::SILENT) => fault,
+                never = show_silence(runner, at, agent, &question) => match never {},
+            },
+            _ => run_check(&question, deadline, turn).await,
+        };
+        let Some(why) = fault else {
+            runner.memory().answered.insert(at);
+            well = true;
+            continue;
+        };
+        if !counts && !runner.memory().answered.contains(&at) {
+            if unwatched.begins() {
+                let text = format!("{}: {why}; HTTP monitoring starts after the first response", agent.word);
+                runner.log(LogLevel::Warn, text);
+            }
+            continue;
+        }
+        // Give a started service its grace period before failing it.
+        if !well && begun.elapsed() < settling {
+            pause = FIRST.min(period);
+            continue;
+        }
+        if matches!(question, ServiceHealthCheck::Server { .. }) {
+            return why.to_string();
+        }
+        match run_check(&question, deadline, turn).await {
+            Some(again) => return format!("{again} (2 checks in a row)"),
+            None => runner.log(LogLevel::Warn, format!("{}: {why}; the repeated check passed", agent.word)),
+        }
+    }
+}
+
+/// Shows a web server as degraded while a check is slow. It may only be busy, so it is not restarted.
+async fn show_silence(
+    runner: &GroupRunner,
+    at: usize,
+    agent: &ServiceAgent,
+    question: &ServiceHealthCheck,
+) -> Infallible {
+    let slow = server::SLOW.get();
+    sleep(slow).await;
+    let why =
+        format!("no answer from {question} for more than {} s; check the web server's load and log", slow.as_secs());
+    let has_answered = runner.memory().answered.contains(&at);
+    let _shown = has_answered.then(|| runner.under_way(at, agent, ServiceActivity::Degraded(why)));
+    std::future::pending().await
+}
+
+/// Runs a health check once. Returns `None` if it passed or this node stalled.
+pub async fn run_check(
+    question: &ServiceHealthCheck,
+    deadline: Duration,
+    turn: &ProcessLock,
+) -> Option<HealthCheckError> {
+    if matches!(question, ServiceHealthCheck::Program { .. }) {
+        // A program has its own timeout, which starts once it has the group's lock.
+        return question.run(deadline, turn).await.err();
+    }
+    let from = Instant::now();
+    match timeout(deadline, question.run(deadline, turn)).await {
+        Ok(answer) => answer.err(),
+        Err(_) if from.elapsed() > deadline + STARVED => None,
+        Err(_) => Some(HealthCheckError::Timeout { target: question.to_string(), after: deadline }),
+    }
+}

@@ -1,0 +1,271 @@
+//! Health checks: HTTP, TLS, a TCP port, a process name, or an operator's program.
+
+use crate::agent::process::{CallError, ExitFailure, ProcessLock, ProgramCall};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+use systole_config::service_options::{CheckSpec, CheckUrl, ExpectedResponse};
+use systole_host::machine::processes::ProcessStat;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+/// The longest HTTP status line that is read.
+const LINE_MAX: usize = 1024;
+/// How many bytes of a response are searched for the expected text.
+const PAGE_MAX: u64 = 256 * 1024;
+/// A minimal TLS 1.2 ClientHello without SNI. Every TLS server responds with a handshake or an alert.
+const CLIENT_HELLO: [u8; 52] = {
+    let mut hello = [0x5a; 52];
+    // Record: handshake, TLS 1.0, 47 bytes. Handshake: client hello, 43 bytes, TLS 1.2.
+    let head = [22, 3, 1, 0, 47, 1, 0, 0, 43, 3, 3];
+    // After 32 random bytes: no session, two ciphers (ECDHE-RSA and ECDHE-ECDSA with AES-128-GCM), no compression.
+    let tail = [0, 0, 4, 0xc0, 0x2f, 0xc0, 0x2b, 1, 0];
+    let mut at = 0;
+    while at < head.len() {
+        hello[at] = head[at];
+        at += 1;
+    }
+    at = 0;
+    while at < tail.len() {
+        hello[head.len() + 32 + at] = tail[at];
+        at += 1;
+    }
+    hello
+};
+
+/// A health check of one service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ServiceHealthCheck {
+    Page {
+        url: CheckUrl,
+        expect: Option<ExpectedResponse>,
+    },
+    /// The default check for a web server. Any response passes, because error pages are the application's concern.
+    Server {
+        at: SocketAddr,
+    },
+    Tls {
+        url: CheckUrl,
+    },
+    Port {
+        host: String,
+        port: u16,
+    },
+    Process {
+        name: String,
+    },
+    Program {
+        path: PathBuf,
+    },
+}
+
+impl fmt::Display for ServiceHealthCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ServiceHealthCheck::Page { url, .. } => write!(f, "http://{url}"),
+            ServiceHealthCheck::Server { at } => write!(f, "http://{at}/"),
+            ServiceHealthCheck::Tls { url } => write!(f, "https://{url}"),
+            ServiceHealthCheck::Port { host, port } => write!(f, "{host}, port {port}"),
+            ServiceHealthCheck::Process { name } => write!(f, "the process {name}"),
+            ServiceHealthCheck::Program { path } => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+/// A failed health check. `target` is the URL or the port that was checked.
+#[derive(Debug, thiserror::Error)]
+pub enum HealthCheckError {
+    #[error("no answer from {target}: {error}")]
+    Io { target: String, error: std::io::Error },
+    #[error("no answer from {target} within {after:?}")]
+    Timeout { target: String, after: Duration },
+    #[error("no answer from {target} within {seconds} s")]
+    Unresponsive { target: String, seconds: u64 },
+    #[error("no answer from {target} within {seconds} s, and the server's processes are frozen")]
+    Frozen { target: String, seconds: u64 },
+    #[error("{last}; retried for {span:?}")]
+    Persistent { last: Box<HealthCheckError>, span: Duration },
+    #[error("{target} did not send a TLS response")]
+    NotTls { target: String },
+    #[error("{target} did not send an HTTP response")]
+    NotHttp { target: String },
+    #[error("{target} answers {status}, expected {expected}")]
+    WrongStatus { target: String, status: String, expected: u16 },
+    #[error("{target} answers {status}")]
+    ServerError { target: String, status: String },
+    #[error("the response from {target} does not contain {expected:?}")]
+    TextMissing { target: String, expected: String },
+    #[error("the process {name} is not running")]
+    NoProcess { name: String },
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error(transparent)]
+    Exit(#[from] ExitFailure),
+}
+
+impl ServiceHealthCheck {
+    /// Creates the configured check. Returns `None` if only the unit or process is to be monitored.
+    pub fn of(check: &CheckSpec, expect: Option<&ExpectedResponse>) -> Option<ServiceHealthCheck> {
+        Some(match check {
+            CheckSpec::Http(url) => ServiceHealthCheck::Page { url: url.clone(), expect: expect.cloned() },
+            CheckSpec::Https(url) => ServiceHealthCheck::Tls { url: url.clone() },
+            CheckSpec::Tcp { host, port } => ServiceHealthCheck::Port { host: host.clone(), port: *port },
+            CheckSpec::Unit => return None,
+            CheckSpec::Proc(name) => ServiceHealthCheck::Process { name: name.clone() },
+            CheckSpec::Cmd(path) => ServiceHealthCheck::Program { path: path.clone() },
+        })
+    }
+
+    /// Redirects the check to loopback if it targets one of the addresses that are `elsewhere`, on another node.
+    #[must_use]
+    pub fn redirect_to_loopback(mut self, elsewhere: &[IpAddr]) -> ServiceHealthCheck {
+        let host = match &mut self {
+            ServiceHealthCheck::Page { url, .. } | ServiceHealthCheck::Tls { url } => &mut url.host,
+            ServiceHealthCheck::Port { host, .. } => host,
+            ServiceHealthCheck::Server { .. }
+            | ServiceHealthCheck::Process { .. }
+            | ServiceHealthCheck::Program { .. } => return self,
+        };
+        match host.parse() {
+            Ok(ip @ IpAddr::V4(_)) if elsewhere.contains(&ip) => *host = Ipv4Addr::LOCALHOST.to_string(),
+            Ok(ip @ IpAddr::V6(_)) if elsewhere.contains(&ip) => *host = Ipv6Addr::LOCALHOST.to_string(),
+            _ => {}
+        }
+        self
+    }
+
+    /// Returns the check for a web server without a configured URL. An expectation applies to the path `/`.
+    pub fn guessed(at: SocketAddr, expect: Option<&ExpectedResponse>) -> ServiceHealthCheck {
+        let url = || CheckUrl { host: at.ip().to_string(), port: at.port(), path: "/".to_owned() };
+        match expect {
+            Some(expect) => ServiceHealthCheck::Page { url: url(), expect: Some(expect.clone()) },
+            None => ServiceHealthCheck::Server { at },
+        }
+    }
+
+    /// Runs the check. `deadline` applies only to a program; the caller must time out the other kinds.
+    ///
+    /// # Errors
+    /// Fails if the response is missing or wrong.
+    pub async fn run(&self, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
+        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
+        match self {
+            ServiceHealthCheck::Page { url, expect } => self.page_is_good(url, expect.as_ref()).await,
+            ServiceHealthCheck::Server { at } => {
+                let mut stream = TcpStream::connect(at).await.map_err(none)?;
+                // Some servers are configured to close the connection without a response. That passes too.
+                let _ = stream.write_all(head("HEAD", &at.ip().to_string(), "/").as_bytes()).await;
+                let _ = stream.read_u8().await;
+                Ok(())
+            }
+            ServiceHealthCheck::Tls { url } => {
+                let mut stream = connect(&url.host, url.port).await.map_err(none)?;
+                stream.write_all(&CLIENT_HELLO).await.map_err(none)?;
+                match stream.read_u8().await.map_err(none)? {
+                    21 | 22 => Ok(()),
+                    _ => Err(HealthCheckError::NotTls { target: self.to_string() }),
+                }
+            }
+            ServiceHealthCheck::Port { host, port } => connect(host, *port).await.map(drop).map_err(none),
+            ServiceHealthCheck::Process { name } if runs(name) => Ok(()),
+            ServiceHealthCheck::Process { name } => Err(HealthCheckError::NoProcess { name: name.clone() }),
+            ServiceHealthCheck::Program { path } => run(path, deadline, turn).await,
+        }
+    }
+
+    /// Checks a URL. Any status below 500 passes, unless an expectation is configured.
+    async fn page_is_good(&self, url: &CheckUrl, expect: Option<&ExpectedResponse>) -> Result<(), HealthCheckError> {
+        let none = |error| HealthCheckError::Io { target: self.to_string(), error };
+        let method = if matches!(expect, Some(ExpectedResponse::Text(_))) { "GET" } else { "HEAD" };
+        let stream = connect(&url.host, url.port).await.map_err(none)?;
+        let (line, stream) = http_request(stream, method, url).await.map_err(none)?;
+        let Some((code, answer)) = parse_status_line(&line) else {
+            return Err(HealthCheckError::NotHttp { target: self.to_string() });
+        };
+        match expect {
+            Some(ExpectedResponse::Status(wanted)) if code != *wanted => Err(HealthCheckError::WrongStatus {
+                target: self.to_string(),
+                status: answer.to_owned(),
+                expected: *wanted,
+            }),
+            Some(ExpectedResponse::Status(_)) => Ok(()),
+            _ if code >= 500 => {
+                Err(HealthCheckError::ServerError { target: self.to_string(), status: answer.to_owned() })
+            }
+            Some(ExpectedResponse::Text(word)) => {
+                let mut page = Vec::new();
+                stream.take(PAGE_MAX).read_to_end(&mut page).await.map_err(none)?;
+                let there = String::from_utf8_lossy(&page).contains(word);
+                if there {
+                    Ok(())
+                } else {
+                    Err(HealthCheckError::TextMissing { target: self.to_string(), expected: word.clone() })
+                }
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Sends an HTTP request, and returns the status line and a reader for the rest.
+pub async fn http_request(
+    mut stream: TcpStream,
+    method: &str,
+    url: &CheckUrl,
+) -> std::io::Result<(String, BufReader<TcpStream>)> {
+    stream.write_all(head(method, &url.host, &url.path).as_bytes()).await?;
+    let mut stream = BufReader::new(stream);
+    Ok((status_line(&mut stream).await?, stream))
+}
+
+/// Parses an HTTP status line into its code and its text, such as `200` and `200 OK`.
+pub fn parse_status_line(line: &str) -> Option<(u16, &str)> {
+    let (version, answer) = line.split_once(' ')?;
+    let answer = answer.trim();
+    let code = answer.split_ascii_whitespace().next()?.parse().ok()?;
+    version.starts_with("HTTP/").then_some((code, answer))
+}
+
+fn head(method: &str, host: &str, path: &str) -> String {
+    // Without brackets, a strict server reads the end of an IPv6 address as a port and rejects the request.
+    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+    format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\nUser-Agent: systole\r\nConnection: close\r\n\r\n")
+}
+
+async fn connect(host: &str, port: u16) -> std::io::Result<TcpStream> {
+    TcpStream::connect((host, port)).await
+}
+
+async fn status_line(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<String> {
+    let mut line = Vec::new();
+    while line.len() < LINE_MAX {
+        match stream.read_u8().await {
+            Ok(b'\n') => break,
+            Ok(byte) => line.push(byte),
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof && !line.is_empty() => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(String::from_utf8_lossy(&line).trim_end().to_owned())
+}
+
+/// Whether a process has this name (truncated to the kernel's 15 characters) or this executable path.
+fn runs(name: &str) -> bool {
+    let is = |pid: i32| {
+        let comm = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+        let program =
+            || std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == std::path::Path::new(name));
+        let short: String = name.chars().take(15).collect();
+        comm.trim_end() == short || name.starts_with('/') && program()
+    };
+    ProcessStat::all().into_iter().any(|kin| is(kin.pid))
+}
+
+async fn run(path: &std::path::Path, deadline: Duration, turn: &ProcessLock) -> Result<(), HealthCheckError> {
+    let finished = ProgramCall::plain(path.to_owned(), [""; 0], deadline).run(turn).await?;
+    if finished.status.success() { Ok(()) } else { Err(finished.failure(path.display()).into()) }
+}
+
+#[cfg(test)]
+mod tests;

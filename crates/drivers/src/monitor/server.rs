@@ -1,0 +1,56 @@
+//! The default health check for web servers. It fails only if the server does not listen or hangs.
+
+use super::{FIRST, HealthCheckError, STARVED, ServiceHealthCheck};
+use crate::agent::process::ProcessLock;
+use std::net::SocketAddr;
+use std::time::Duration;
+use systole_host::machine::listening;
+use systole_host::timer::FixedTimer;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The response time above which the server is shown as degraded. Clients have given up by then.
+pub const SLOW: FixedTimer = FixedTimer::new("web-server-slow", Duration::from_secs(30));
+/// The response time above which even a busy server has failed. Back ends usually time out within a minute.
+pub const SILENT: Duration = Duration::from_secs(120);
+
+/// Returns the failure, or `None` if the server responds or this node stalled.
+///
+/// The kernel accepts connections even for a frozen server, so during a slow request this checks whether the server's
+/// processes get scheduled. If they do, the server has `patience` to respond.
+pub async fn fault(
+    question: &ServiceHealthCheck,
+    at: SocketAddr,
+    deadline: Duration,
+    patience: Duration,
+) -> Option<HealthCheckError> {
+    let (from, turn) = (Instant::now(), ProcessLock::default());
+    let mut asked = Box::pin(question.run(deadline, &turn));
+    let mut turns = None;
+    loop {
+        let round = Instant::now();
+        match timeout(deadline, &mut asked).await {
+            Ok(Ok(())) => return None,
+            // The server may be reloading its configuration.
+            Ok(Err(_)) if from.elapsed() < deadline => {
+                sleep(FIRST.min(deadline)).await;
+                asked = Box::pin(question.run(deadline, &turn));
+                continue;
+            }
+            Ok(Err(why)) => return Some(HealthCheckError::Persistent { last: Box::new(why), span: deadline }),
+            // This node stalled.
+            Err(_) if round.elapsed() > deadline + STARVED => return None,
+            Err(_) => {}
+        }
+        let before = std::mem::replace(&mut turns, listening::context_switches(at));
+        let seconds = from.elapsed().as_secs();
+        if before.is_some() && before == turns {
+            return Some(HealthCheckError::Frozen { target: question.to_string(), seconds });
+        }
+        if from.elapsed() >= patience.max(deadline) {
+            return Some(HealthCheckError::Unresponsive { target: question.to_string(), seconds });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! Tests with web servers that are healthy, frozen, busy or absent.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+use super::*;
+use crate::testing::{VirtualTime, in_private_network, until, veth_pair};
+use rustix::process::{Pid, Signal, kill_process};
+use std::net::Ipv4Addr;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpSocket};
+
+const DEADLINE: Duration = Duration::from_millis(100);
+const LONG: Duration = Duration::from_secs(60);
+
+async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
+    let question = ServiceHealthCheck::guessed(at, None);
+    let fault = fault(&question, at, DEADLINE, patience).await;
+    let why = fault?.to_string().replace(&question.to_string(), "PAGE");
+    // How many seconds have passed depends on the machine.
+    let Some((before, after)) = why.split_once(" within ") else { return Some(why) };
+    Some(format!("{before} within N{}", after.trim_start_matches(|c: char| c.is_ascii_digit())))
+}
+
+#[tokio::test]
+async fn any_response_passes_even_if_slow() {
+    for answer in [&b"HTTP/1.1 503 Service Unavailable\r\n\r\n"[..], b"HTTP/1.0 500 x\r\n\r\n", b"\x15\x03", b""] {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let late = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            sleep(DEADLINE * 3).await;
+            stream.write_all(answer).await.unwrap();
+        };
+        let (fault, ()) = tokio::join!(ask(listener.local_addr().unwrap(), LONG), late);
+        assert_eq!(fault, None, "{answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_that_runs_and_says_nothing_for_very_long_hangs() {
+    let _time = VirtualTime::start();
+    // The listener belongs to the test process, which keeps getting scheduled.
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let fault = ask(listener.local_addr().unwrap(), DEADLINE * 5).await;
+    assert_eq!(fault.as_deref(), Some("no answer from PAGE within N s"));
+}
+
+#[tokio::test]
+async fn refused_connections_fail_after_the_timeout() {
+    let _time = VirtualTime::start();
+    // Reserve the port, so that no other test listens on it.
+    let silent = TcpSocket::new_v4().unwrap();
+    silent.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let fault = ask(silent.local_addr().unwrap(), LONG).await.unwrap();
+    assert!(fault.contains("refused") && fault.ends_with("for 100ms"), "{fault}");
+}
+
+#[test]
+fn one_that_stands_still_hangs_although_the_kernel_accepts_for_it() {
+    in_private_network(|| async {
+        veth_pair();
+        let at = SocketAddr::from((Ipv4Addr::LOCALHOST, 80));
+        // A living server may get no processor for longer than the short deadline.
+        let question = ServiceHealthCheck::guessed(at, None);
+        let serves = "$l = IO::Socket::INET->new(LocalPort => 80, Listen => 5) or die $!; \
+                      while ($c = $l->accept) { <$c>; print $c qq(HTTP/1.0 503 no\\r\\n\\r\\n) }";
+        let mut perl = tokio::process::Command::new("perl");
+        let mut server = perl.args(["-MIO::Socket::INET", "-e", serves]).kill_on_drop(true).spawn().unwrap();
+        until("it listens", || std::net::TcpStream::connect(at).is_ok()).await;
+        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
+        let pid = Pid::from_raw(i32::try_from(server.id().unwrap()).unwrap()).unwrap();
+        kill_process(pid, Signal::STOP).unwrap();
+        until("it is stopped", || systole_host::machine::running::is_stopped(server.id().unwrap())).await;
+        let time = VirtualTime::start();
+        let why = ask(at, LONG).await;
+        drop(time);
+        assert_eq!(why.as_deref(), Some("no answer from PAGE within N s, and the server's processes are frozen"));
+        kill_process(pid, Signal::CONT).unwrap();
+        assert_eq!(fault(&question, at, LONG, LONG).await.map(|error| error.to_string()), None);
+        server.kill().await.unwrap();
+    });
+}

@@ -1,0 +1,277 @@
+//! The built-in Apache driver. It avoids the init script, which sleeps for a second in both start and stop.
+//!
+//! Apache runs in the foreground, so its pid is known at once and every start-up error is a child exit with a message.
+//! It outlives this process, and is found again by its pid file.
+
+mod layout;
+
+pub use layout::LayoutError;
+
+use crate::agent::process::{ProcessLock, ProgramCall};
+use crate::agent::{ActionFailure, ActionOutput, AgentAction, AgentStatus, async_fd};
+use crate::task::poll_until;
+use layout::ApacheLayout;
+use rustix::process::{Pid, PidfdFlags, Resource, Signal};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use systole_host::machine::listening;
+use systole_host::machine::processes::ProcessStat;
+use tokio::sync::Mutex;
+
+/// The polling interval during a start. Debian's Apache is ready after about 20 ms.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// The part of the stop timeout that is reserved for SIGKILL.
+const FOR_KILL: Duration = Duration::from_secs(2);
+/// The delay before retrying when monitoring cannot be set up.
+const UNREADABLE: Duration = Duration::from_secs(1);
+/// The limit on open files, the same as apache2ctl sets.
+const OPEN_FILES: u64 = 8192;
+
+/// One Apache instance.
+#[derive(Debug)]
+pub struct ApacheDriver {
+    configuration: Option<String>,
+    layout: Mutex<Option<Arc<ApacheLayout>>>,
+    /// Whether SIGTERM was sent. Remaining processes are then about to exit, and do not count as running.
+    stopping: AtomicBool,
+}
+
+impl From<LayoutError> for ActionFailure {
+    fn from(error: LayoutError) -> ActionFailure {
+        ActionFailure::from(error.to_string())
+    }
+}
+
+impl ApacheDriver {
+    /// The first argument, if any, is the configuration file.
+    pub fn new(arguments: &[String]) -> ApacheDriver {
+        let configuration = arguments.first().filter(|file| !file.is_empty()).cloned();
+        ApacheDriver { configuration, layout: Mutex::new(None), stopping: AtomicBool::new(false) }
+    }
+
+    /// Reads the settings ahead of time: it takes a shell, and a takeover should not wait for one.
+    pub async fn prepare(&self) {
+        let _ = self.layout().await;
+    }
+
+    async fn layout(&self) -> Result<Arc<ApacheLayout>, LayoutError> {
+        let mut known = self.layout.lock().await;
+        if let Some(layout) = known.as_ref().filter(|layout| layout.is_current()) {
+            return Ok(Arc::clone(layout));
+        }
+        let new = Arc::new(ApacheLayout::read(self.configuration.as_deref()).await?);
+        Ok(Arc::clone(known.insert(new)))
+    }
+
+    /// Returns the current layout, or the cached one if the settings have become unreadable while Apache may be
+    /// running.
+    async fn last_layout(&self) -> Result<Arc<ApacheLayout>, LayoutError> {
+        match self.layout().await {
+            Err(why) => self.layout.lock().await.clone().ok_or(why),
+            layout => layout,
+        }
+    }
+
+    /// Returns the command that tests Apache's configuration.
+    ///
+    /// # Errors
+    /// Fails if Apache is not installed or its settings cannot be read.
+    pub async fn config_test(&self, deadline: Duration) -> Result<ProgramCall, LayoutError> {
+        let mut call = self.layout().await?.call(deadline)?;
+        call.arguments.push("-t".into());
+        Ok(call)
+    }
+
+    /// Returns the configured listening address, or loopback for a wildcard.
+    pub async fn listen(&self) -> Option<SocketAddr> {
+        self.layout().await.ok()?.listen()
+    }
+
+    /// Waits until there is no main process, and returns a description of that.
+    pub async fn ended(&self) -> String {
+        let mut known = None;
+        loop {
+            let Ok(layout) = self.layout().await else {
+                // The settings may be being edited, which does not affect the running server.
+                tokio::time::sleep(UNREADABLE).await;
+                continue;
+            };
+            let Some((pid, handle)) = main_process(&layout) else {
+                return match known {
+                    Some(pid) => format!("its main process {pid} has exited"),
+                    None => "it is not running".to_owned(),
+                };
+            };
+            known = Some(pid.as_raw_pid());
+            match async_fd::register(handle) {
+                // Check again after the exit, because an operator may have restarted Apache.
+                Ok(handle) => drop(handle.readable().await),
+                Err(_) => tokio::time::sleep(UNREADABLE).await,
+            }
+        }
+    }
+
+    /// Reports running if the process in the pid file, or the one on Apache's port, is a live Apache.
+    pub async fn status(&self) -> AgentStatus {
+        match self.last_layout().await {
+            Err(_) if !layout::is_installed() => AgentStatus::Stopped,
+            Err(error) => AgentStatus::Unknown(error.to_string()),
+            Ok(layout) if main_process(&layout).is_none() => AgentStatus::Stopped,
+            Ok(_) if self.stopping.load(Ordering::Relaxed) => {
+                AgentStatus::Partial("it is still shutting down".to_owned())
+            }
+            Ok(_) => AgentStatus::Running,
+        }
+    }
+
+    /// Starts Apache and waits until it accepts connections.
+    ///
+    /// # Errors
+    /// Fails if Apache exits, or does not listen in time and is killed.
+    pub async fn start(&self, within: Duration, turn: &ProcessLock) -> Result<ActionOutput, ActionFailure> {
+        let layout = self.layout().await?;
+        if main_process(&layout).is_some() {
+            if !self.stopping.load(Ordering::Relaxed) {
+                return Ok(ActionOutput::default());
+            }
+            self.stop(within).await?;
+        }
+        kill_orphaned_workers(&layout);
+        // If old workers survive, the start fails with "address in use".
+        poll_until(FOR_KILL, POLL_INTERVAL, || orphaned_workers(&layout).is_empty()).await;
+        let running = layout.call(within)?.run_until(turn, move |pid| is_ready(layout, pid)).await;
+        running.map(|()| ActionOutput::default()).map_err(|why| ActionFailure::of(AgentAction::Start, &why))
+    }
+
+    /// Sends SIGTERM to the main process, which stops its workers, and then SIGKILL to any that remain.
+    ///
+    /// # Errors
+    /// Fails if a process survives SIGKILL.
+    pub async fn stop(&self, within: Duration) -> Result<ActionOutput, ActionFailure> {
+        let layout = self.last_layout().await?;
+        if let Some((pid, handle)) = main_process(&layout) {
+            self.stopping.store(true, Ordering::Relaxed);
+            let _ = rustix::process::pidfd_send_signal(&handle, Signal::TERM);
+            // A process paused by SIGSTOP handles SIGTERM only after SIGCONT.
+            let _ = rustix::process::kill_process_group(pid, Signal::CONT);
+            let patience = within.saturating_sub(FOR_KILL).max(within / 2);
+            if !ended(handle, patience).await {
+                let _ = rustix::process::kill_process_group(pid, Signal::KILL);
+                let _ = rustix::process::kill_process(pid, Signal::KILL);
+            }
+        }
+        kill_orphaned_workers(&layout);
+        if !poll_until(FOR_KILL, POLL_INTERVAL, || {
+            main_process(&layout).is_none() && orphaned_workers(&layout).is_empty()
+        })
+        .await
+        {
+            return Err(format!(
+                "stop failed: processes of {} are still running after SIGKILL",
+                layout.program.display()
+            )
+            .into());
+        }
+        self.stopping.store(false, Ordering::Relaxed);
+        // After KILL the file is stale. After TERM Apache removes it itself.
+        let _ = std::fs::remove_file(&layout.pid_file);
+        Ok(ActionOutput::default())
+    }
+}
+
+/// The number in the pid file, which may belong to another process by now.
+fn written_pid(layout: &ApacheLayout) -> Option<Pid> {
+    std::fs::read_to_string(&layout.pid_file).ok()?.trim().parse().ok().and_then(Pid::from_raw)
+}
+
+/// Whether the process runs `program`, even if a package upgrade has deleted the file.
+fn is_apache(pid: i32, program: &Path) -> bool {
+    let Ok(exe) = std::fs::read_link(format!("/proc/{pid}/exe")) else { return false };
+    let exe = exe.to_string_lossy();
+    Path::new(exe.strip_suffix(" (deleted)").unwrap_or(&exe)) == program
+}
+
+/// Whether the process is exiting. It loses its executable before its sockets, so it may still hold the port.
+fn is_dying(pid: i32) -> bool {
+    let gone = |error: std::io::Error| error.kind() == ErrorKind::NotFound;
+    std::fs::read_link(format!("/proc/{pid}/exe")).is_err_and(gone)
+}
+
+/// Returns the main process. The pidfd is opened before the executable is checked, so that a reused pid is never
+/// signalled.
+fn main_process(layout: &ApacheLayout) -> Option<(Pid, OwnedFd)> {
+    let living = |pid: Pid| {
+        let handle = rustix::process::pidfd_open(pid, PidfdFlags::empty()).ok()?;
+        is_apache(pid.as_raw_pid(), &layout.program).then_some((pid, handle))
+    };
+    written_pid(layout).and_then(living).or_else(|| by_port(layout).and_then(living))
+}
+
+/// Finds an Apache on our port that was started with a different pid file. Only process group leaders count, because
+/// the workers of a killed Apache hold the port too.
+fn by_port(layout: &ApacheLayout) -> Option<Pid> {
+    let at = layout.listen().filter(|at| listening::is_taken(*at))?;
+    let sockets = listening::sockets(at);
+    let leads = |kin: &ProcessStat| kin.group == kin.pid && is_apache(kin.pid, &layout.program);
+    let found = ProcessStat::all().into_iter().filter(leads).find(|kin| listening::has(kin.pid, &sockets));
+    found.and_then(|kin| Pid::from_raw(kin.pid))
+}
+
+/// Children of a main process that was killed: they keep serving, and hold the port against a new start.
+fn orphaned_workers(layout: &ApacheLayout) -> Vec<i32> {
+    let Some(main) = written_pid(layout) else { return Vec::new() };
+    if rustix::process::test_kill_process_group(main).is_err() {
+        return Vec::new();
+    }
+    let of_group = ProcessStat::all().into_iter().filter(|kin| kin.group == main.as_raw_pid());
+    of_group.map(|kin| kin.pid).filter(|pid| is_apache(*pid, &layout.program) || is_dying(*pid)).collect()
+}
+
+fn kill_orphaned_workers(layout: &ApacheLayout) {
+    if main_process(layout).is_none() {
+        for pid in orphaned_workers(layout).into_iter().filter_map(Pid::from_raw) {
+            let _ = rustix::process::kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+/// Waits for a process to exit. Returns false on timeout.
+async fn ended(handle: OwnedFd, within: Duration) -> bool {
+    let Ok(handle) = async_fd::register(handle) else { return false };
+    tokio::time::timeout(within, handle.readable()).await.is_ok_and(|ready| ready.is_ok())
+}
+
+/// Waits until Apache accepts connections. It writes its pid file after opening its sockets, so a matching pid rules
+/// out another program on the port.
+async fn is_ready(layout: Arc<ApacheLayout>, pid: i32) {
+    allow_open_files(pid);
+    let listen = layout.listen();
+    loop {
+        if written_pid(&layout).is_some_and(|written| written.as_raw_pid() == pid) {
+            let Some(address) = listen else { return };
+            // Any other error means no route from here: the loopback interface is down, or the address comes later.
+            if !tokio::net::TcpStream::connect(address).await.is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused) {
+                return;
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn allow_open_files(pid: i32) {
+    let old = rustix::process::getrlimit(Resource::Nofile);
+    let wanted = old.maximum.map_or(OPEN_FILES, |most| most.min(OPEN_FILES));
+    if old.current.is_some_and(|now| now < wanted) {
+        let new = rustix::process::Rlimit { current: Some(wanted), maximum: old.maximum };
+        // If this fails or comes too late, Apache merely supports fewer connections.
+        let _ = rustix::process::prlimit(Pid::from_raw(pid), Resource::Nofile, new);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,188 @@
+//! Detects address conflicts: other hosts that claim a held address. It listens for their ARP frames, probes once a
+//! minute, and defends the address with an announcement.
+
+mod claims;
+mod reachability;
+
+use super::addresses::HeldAddresses;
+use super::error::NetworkError;
+use super::kernel;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
+use super::sockets::ReadReadiness;
+use super::wire::arp_socket::{ArpSocket, ProbeSent};
+use super::wire::rate_limit::ProbePriority;
+use crate::task::{Locked, Task};
+use crate::tick;
+use crate::work::{FindingSource, TaskReport};
+use claims::ConflictTracker;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+use systole_protocol::{Finding, FindingDetail, FindingKind};
+
+/// Interfaces may change while the same addresses are held, so they are looked up after this many seconds.
+const REFIT: u32 = 10;
+/// The interval for probing all addresses, which finds conflicting hosts that send nothing by themselves.
+const ASK_ALL: Duration = Duration::from_secs(60);
+/// The shorter interval for checking whether a known conflict persists.
+const ASK_CLAIMED: Duration = Duration::from_secs(10);
+
+/// Detects and reports conflicts until the task is dropped.
+pub async fn watch(addresses: Locked<HeldAddresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
+    let claims = Locked::<ConflictTracker>::default();
+    let _pings = Task::spawn(reachability::watch(addresses.clone(), claims.clone(), ping_nodes));
+    let mut rivals = ConflictDetector { services, ..ConflictDetector::default() };
+    loop {
+        rivals.each_second(&addresses.lock(), &mut claims.lock());
+        let mut tick = std::pin::pin!(tick::next());
+        loop {
+            let arrived = std::future::poll_fn(|context| {
+                if rivals.listeners.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
+                }
+            });
+            tokio::select! {
+                () = arrived => rivals.listeners.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
+                () = &mut tick => break,
+            }
+            // Yield, so that a flood of frames cannot starve other tasks.
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+#[derive(Default)]
+struct ConflictDetector {
+    services: Arc<BTreeSet<IpAddr>>,
+    listeners: Vec<ConflictListener>,
+    /// The addresses for which the listeners were opened.
+    held: Vec<IpAddr>,
+    seconds: u32,
+    /// Whether a failure to open a listener has been reported.
+    failure_reported: bool,
+    /// Whether the last report listed any conflict.
+    any_reported: bool,
+}
+
+impl ConflictDetector {
+    fn each_second(&mut self, addresses: &HeldAddresses, claims: &mut ConflictTracker) {
+        let (reporter, now) = (&addresses.reporter, tick::now());
+        self.seconds = self.seconds.wrapping_add(1);
+        if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
+            self.held = addresses.held.keys().copied().collect();
+            let fitted = self.update_listeners(addresses);
+            if let Err(why) = &fitted {
+                let text = format!("cannot detect address conflicts: {why}");
+                reporter.send(TaskReport::Found(Finding::new(FindingKind::ConflictDetection, text)));
+            } else if self.failure_reported {
+                reporter.send(TaskReport::Resolved(FindingKind::ConflictDetection.into()));
+            }
+            self.failure_reported = fitted.is_err();
+        }
+        claims.retain(|ip| addresses.held.contains_key(ip));
+        self.listeners.iter_mut().for_each(|ear| ear.ask(claims, now));
+        claims
+            .reconcile(now, kernel::interface_name)
+            .into_iter()
+            .for_each(|event| reporter.send(TaskReport::Event(event)));
+        let rivals = claims.conflicts(now);
+        if std::mem::replace(&mut self.any_reported, !rivals.is_empty()) || self.any_reported {
+            reporter.send(TaskReport::Listed(
+                FindingSource::AddressConflicts,
+                rivals.into_iter().map(FindingDetail::AddressConflict).collect(),
+            ));
+        }
+    }
+
+    /// Opens a listener for each segment with held addresses. An error on one leaves the others open.
+    fn update_listeners(&mut self, addresses: &HeldAddresses) -> Result<(), NetworkError> {
+        let snapshot = if self.held.is_empty() { NetworkSnapshot::default() } else { kernel::snapshot()? };
+        let segments = snapshot.segments(&snapshot.find_all(addresses.specs()))?;
+        let is_service = |ip: &IpAddr| self.services.contains(ip) || addresses.held.contains_key(ip);
+        let (mut before, mut fitted) = (std::mem::take(&mut self.listeners), Ok(()));
+        for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
+            let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
+            same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
+            match same.map_or_else(
+                || ArpSocket::open(&snapshot, segment.clone(), is_service).and_then(ConflictListener::new),
+                Ok,
+            ) {
+                Ok(ear) => self.listeners.push(ear),
+                Err(error) => fitted = Err(NetworkError::packet_socket(&segment.interface.name, error)),
+            }
+        }
+        fitted
+    }
+}
+
+/// Listens for claims on the held addresses of one segment.
+struct ConflictListener {
+    arrivals: ReadReadiness,
+    asker: ArpSocket,
+    /// Addresses that are waiting to be probed.
+    due: VecDeque<IpAddr>,
+    asked_all: Option<Instant>,
+    asked_claimed: Option<Instant>,
+}
+
+impl ConflictListener {
+    fn new(asker: ArpSocket) -> std::io::Result<ConflictListener> {
+        asker.receive_only(&[])?;
+        Ok(ConflictListener {
+            arrivals: asker.arrivals()?,
+            asker,
+            due: VecDeque::new(),
+            asked_all: None,
+            asked_claimed: None,
+        })
+    }
+
+    fn fits(&self, AddressSegment { interface, ips, .. }: &AddressSegment) -> bool {
+        let own = &self.asker.segment;
+        (own.interface.index, own.interface.mac, &own.ips) == (interface.index, interface.mac, ips)
+    }
+
+    fn listen(&mut self, addresses: &mut HeldAddresses, claims: &mut ConflictTracker) {
+        let (index, now) = (self.asker.segment.interface.index, tick::now());
+        for heard in self.asker.claims() {
+            let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.is_valid(heard.ip);
+            if self.asker.decoys.contains(&heard.ip) {
+                claims.suspects.record(heard.mac, heard.ip, now);
+            } else if is_ours && claims.record(heard.ip, heard.mac, index, now) {
+                addresses.defend(heard.ip);
+            }
+        }
+    }
+
+    /// Sends the due probes, as far as the rate limit allows.
+    fn ask(&mut self, claims: &ConflictTracker, now: Instant) {
+        let (ips, decoys) = (&self.asker.segment.ips, &self.asker.decoys);
+        let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);
+        if self.due.is_empty() && passed(self.asked_all, ASK_ALL) {
+            self.due = ips.iter().chain(decoys).copied().collect();
+            (self.asked_all, self.asked_claimed) = (Some(now), Some(now));
+        }
+        let claimed: Vec<IpAddr> = ips.iter().copied().filter(|ip| claims.is_claimed(*ip)).collect();
+        if !claimed.is_empty() && passed(self.asked_claimed, ASK_CLAIMED) {
+            self.due.retain(|ip| !claimed.contains(ip) && !decoys.contains(ip));
+            claimed.iter().chain(decoys).rev().for_each(|ip| self.due.push_front(*ip));
+            self.asked_claimed = Some(now);
+        }
+        for ip in claimed.into_iter().filter(|ip| claims.is_unconfirmed(*ip)) {
+            self.due.retain(|due| *due != ip);
+            self.due.push_front(ip);
+        }
+        while self
+            .due
+            .pop_front_if(|ip| self.asker.request(*ip, ProbePriority::Normal) != Ok(ProbeSent::RateLimited))
+            .is_some()
+        {}
+    }
+}
+
+#[cfg(test)]
+mod tests;

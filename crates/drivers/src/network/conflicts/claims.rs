@@ -1,0 +1,136 @@
+//! Tracks address conflicts, and decides when to defend an address and when to report a conflict or its end.
+
+use crate::network::wire::decoys::ProxySuspects;
+use crate::network::wire::{Mac, format_mac};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::{Duration, Instant};
+use systole_core::Event;
+use systole_protocol::AddressConflict;
+
+/// An address is defended at most once in this time (RFC 5227, DEFEND_INTERVAL).
+const DEFEND: Duration = Duration::from_secs(10);
+/// A claim is reported after this time, when it is known whether its sender is a proxy.
+const SETTLED: Duration = Duration::from_secs(1);
+/// It must also have been repeated after this time: a peer that wakes from a pause claims the address once, and then lets go.
+const REPEATED_AFTER: Duration = Duration::from_millis(700);
+/// A claim that is not repeated, although the address is requested each second, is forgotten after this time.
+const UNCONFIRMED: Duration = Duration::from_secs(4);
+/// A conflict ends after this much silence, during which the address is probed several times.
+const OVER: Duration = Duration::from_secs(70);
+/// A host stops counting as an ARP proxy after this long without answering for a decoy.
+const PROXY_OVER: Duration = Duration::from_secs(600);
+/// The limit on tracked conflicts. More would add no useful information.
+const CLAIMS_MAX: usize = 64;
+
+/// Something that was seen from `first` to `last`.
+#[derive(Debug)]
+struct Sighting<T> {
+    at: T,
+    first: Instant,
+    last: Instant,
+    reported: bool,
+}
+
+/// The current address conflicts and ARP proxies.
+#[derive(Debug, Default)]
+pub struct ConflictTracker {
+    /// Possible ARP proxies on all segments. They are kept when a listener closes.
+    pub suspects: ProxySuspects,
+    /// The conflicts by address and MAC, each with its interface index.
+    claims: BTreeMap<(IpAddr, Mac), Sighting<u32>>,
+    /// Proxies that have claimed a held address. Other proxies disturb nobody.
+    proxies: BTreeSet<Mac>,
+    defended: BTreeMap<IpAddr, Instant>,
+    /// Held addresses whose pings a host does not answer.
+    unanswered: BTreeMap<IpAddr, Sighting<Ipv4Addr>>,
+}
+
+impl ConflictTracker {
+    /// Records that another host claims a held address. Returns whether to defend it.
+    pub fn record(&mut self, ip: IpAddr, mac: Mac, interface: u32, now: Instant) -> bool {
+        if !self.proxies.contains(&mac) && (self.claims.len() < CLAIMS_MAX || self.claims.contains_key(&(ip, mac))) {
+            let new = Sighting { at: interface, first: now, last: now, reported: false };
+            self.claims.entry((ip, mac)).or_insert(new).last = now;
+        }
+        let rested = self.defended.get(&ip).is_none_or(|at| now.duration_since(*at) >= DEFEND);
+        let defend = rested && !self.suspects.is_proxy(mac);
+        self.defended.extend(defend.then_some((ip, now)));
+        defend
+    }
+
+    /// Records that a host answers this node but not a held address. Returns true the second time, when an announcement
+    /// has not helped.
+    pub fn record_unanswered(&mut self, ip: IpAddr, host: Ipv4Addr, now: Instant) -> bool {
+        let before = self.unanswered.remove(&ip);
+        let first = before.as_ref().map_or(now, |before| before.first);
+        self.unanswered.insert(ip, Sighting { at: host, first, last: now, reported: before.is_some() });
+        before.is_some_and(|before| !before.reported)
+    }
+
+    /// Records that a host answers a held address. Returns whether that resolves a reported problem.
+    pub fn record_answered(&mut self, ip: IpAddr) -> bool {
+        self.unanswered.remove(&ip).is_some_and(|before| before.reported)
+    }
+
+    /// Silently forgets the addresses that are no longer held.
+    pub fn retain(&mut self, is_held: impl Fn(&IpAddr) -> bool) {
+        self.claims.retain(|(ip, _), _| is_held(ip));
+        self.defended.retain(|ip, _| is_held(ip));
+        self.unanswered.retain(|ip, _| is_held(ip));
+    }
+
+    /// Whether another host has recently claimed the address.
+    pub fn is_claimed(&self, ip: IpAddr) -> bool {
+        self.claims.keys().any(|(claimed, _)| *claimed == ip)
+    }
+
+    /// Whether a claim on the address must be repeated before it is reported.
+    pub fn is_unconfirmed(&self, ip: IpAddr) -> bool {
+        self.claims.iter().any(|((claimed, _), claim)| *claimed == ip && !claim.reported)
+    }
+
+    /// Expires old entries and returns the events to report. `name` maps an interface index to its name.
+    pub fn reconcile(&mut self, now: Instant, name: impl Fn(u32) -> String) -> Vec<Event> {
+        let mut events = Vec::new();
+        self.suspects.forget_after(PROXY_OVER, now);
+        self.proxies.retain(|mac| self.suspects.is_proxy(*mac));
+        self.claims.retain(|&(ip, mac), claim| {
+            if self.suspects.is_proxy(mac) {
+                let is_new = self.proxies.insert(mac);
+                events.extend(is_new.then(|| Event::ProxyArp { interface: name(claim.at), by: format_mac(mac) }));
+                return false;
+            }
+            let is_repeated = claim.last.duration_since(claim.first) >= REPEATED_AFTER;
+            let over = now.duration_since(claim.last) >= if is_repeated { OVER } else { UNCONFIRMED };
+            let stands = !over && is_repeated && now.duration_since(claim.first) >= SETTLED;
+            if std::mem::replace(&mut claim.reported, stands) != stands {
+                events.push(Event::AddressConflict { address: ip.to_string(), by: format_mac(mac), over });
+            }
+            !over
+        });
+        events
+    }
+
+    /// Returns the reported conflicts that persist.
+    pub fn conflicts(&self, now: Instant) -> Vec<AddressConflict> {
+        let ms = |since| systole_protocol::time::ms(now.duration_since(since));
+        let rival = |address, by, (first, last), unanswered| AddressConflict {
+            address,
+            by,
+            for_ms: ms(first),
+            last_ms: ms(last),
+            unanswered,
+        };
+        let claims = self.claims.iter().filter(|(_, seen)| seen.reported);
+        let claims = claims.map(|((ip, mac), seen)| rival(Some(*ip), format_mac(*mac), (seen.first, seen.last), false));
+        let proxies = self.proxies.iter().filter_map(|mac| Some((*mac, self.suspects.get(*mac)?)));
+        let proxies = proxies.map(|(mac, seen)| rival(None, format_mac(mac), (seen.first, seen.last), false));
+        let hosts = self.unanswered.iter().filter(|(_, seen)| seen.reported);
+        let hosts = hosts.map(|(ip, seen)| rival(Some(*ip), seen.at.to_string(), (seen.first, seen.last), true));
+        claims.chain(proxies).chain(hosts).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! Tests of address conflict detection over a veth pair.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use super::*;
+use crate::network::ServiceNetwork;
+use crate::network::testing::{node, spec};
+use crate::testing::{VirtualTime, found, in_private_network, ip, until, veth_pair};
+use std::time::Duration;
+use systole_config::address::AddressSpec;
+use systole_core::Event;
+use systole_protocol::AddressConflict;
+use systole_sys::announce::Announcer;
+use systole_sys::netlink::Netlink;
+use systole_sys::probe::NeighbourSocket;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+/// The MAC address of the conflicting host, which no local interface has.
+const STRANGER: &str = "02:00:00:00:00:99";
+
+struct ConflictFixture {
+    network: ServiceNetwork,
+    reports: UnboundedReceiver<TaskReport>,
+    shown: Vec<AddressConflict>,
+    specs: Vec<AddressSpec>,
+}
+
+impl ConflictFixture {
+    /// Holds an address of each family. The far end's socket opens before the first probe, because the next one comes a
+    /// minute later.
+    async fn new() -> (ConflictFixture, NeighbourSocket) {
+        veth_pair();
+        let (network, reports) = node(None);
+        let specs = vec![spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
+        assert_eq!(network.take(&specs).await.unwrap().unannounced, None);
+        let ear = NeighbourSocket::on(&Netlink::open().unwrap().interface("right").unwrap(), false).unwrap();
+        tokio::spawn(watch(network.addresses.clone(), Arc::default(), Vec::new()));
+        (ConflictFixture { network, reports, shown: Vec::new(), specs }, ear)
+    }
+
+    /// Waits for the next conflict event.
+    async fn news(&mut self) -> Event {
+        loop {
+            match self.reports.recv().await.unwrap() {
+                TaskReport::Event(event) => return event,
+                TaskReport::Listed(_, rivals) => self.shown = found(rivals).by_kind().address_conflicts,
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    async fn shows(&mut self, count: usize) {
+        while self.shown.len() != count {
+            if let TaskReport::Listed(_, rivals) = self.reports.recv().await.unwrap() {
+                self.shown = found(rivals).by_kind().address_conflicts;
+            }
+        }
+    }
+}
+
+/// Returns a sender at the far end with a foreign MAC address.
+fn stranger() -> Announcer {
+    let mut right = Netlink::open().unwrap().interface("right").unwrap();
+    right.mac = Some([2, 0, 0, 0, 0, 0x99]);
+    Announcer::on(&right).unwrap()
+}
+
+/// Announces an address twice a second, as a machine does that really has it and is asked.
+fn keep_claiming(announcer: Announcer, address: &str) -> Task {
+    let address = address.parse().unwrap();
+    Task::spawn(async move {
+        loop {
+            announcer.announce(address).unwrap();
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    })
+}
+
+#[test]
+fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
+    in_private_network(|| async {
+        let _time = VirtualTime::start();
+        let (mut bench, ear) = ConflictFixture::new().await;
+        // The first probe shows that the detector is listening.
+        let four: IpAddr = "10.9.0.50".parse().unwrap();
+        until("asked for", || ear.receive().unwrap().iter().any(|heard| heard.wants == Some(four))).await;
+        for address in ["10.9.0.50", "fd09::50"] {
+            let _claims = keep_claiming(stranger(), address);
+            let address: IpAddr = address.parse().unwrap();
+            if address.is_ipv4() {
+                until("answered", || {
+                    ear.receive().unwrap().iter().any(|heard| heard.wants.is_none() && heard.ip == four)
+                })
+                .await;
+            }
+            let told = bench.news().await;
+            let wanted = Event::AddressConflict { address: address.to_string(), by: STRANGER.into(), over: false };
+            assert_eq!(told, wanted);
+        }
+        bench.shows(2).await;
+        assert!(bench.shown.iter().all(|rival| rival.by == STRANGER), "{:?}", bench.shown);
+        bench.network.release(&bench.specs).unwrap();
+        bench.shows(0).await;
+    });
+}
+
+#[test]
+fn unrelated_and_local_announcements_are_ignored() {
+    in_private_network(|| async {
+        let _time = VirtualTime::start();
+        let (mut bench, ear) = ConflictFixture::new().await;
+        until("asked for", || !ear.receive().unwrap().is_empty()).await;
+        let _foreign = keep_claiming(stranger(), "10.9.0.51");
+        // A second local interface on the same network.
+        let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
+        let _rival = keep_claiming(stranger(), "fd09::50");
+        // Only the last of the three is reported.
+        assert!(matches!(bench.news().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
+        bench.shows(1).await;
+    });
+}
+
+#[test]
+fn a_proxy_is_found_out_by_asking_for_what_nobody_has() {
+    in_private_network(|| async {
+        let _time = VirtualTime::start();
+        let (mut bench, ear) = ConflictFixture::new().await;
+        let mouth = stranger();
+        let proxy = tokio::spawn(async move {
+            loop {
+                for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    mouth.announce(asked).unwrap();
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        });
+        assert_eq!(bench.news().await, Event::ProxyArp { interface: "left".into(), by: STRANGER.into() });
+        bench.shows(1).await;
+        assert_eq!(bench.shown[0].address, None);
+        proxy.abort();
+        ip("link set left down");
+    });
+}

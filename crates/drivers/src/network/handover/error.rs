@@ -1,0 +1,33 @@
+//! Errors that cost a switchover its open connections.
+
+use crate::agent::process::{CallError, ExitFailure};
+use crate::network::error::{AddressProbeError, NetworkError};
+use std::io;
+use systole_core::NodeName;
+
+/// The reason why open connections cannot be kept. The switchover itself goes ahead.
+#[derive(Debug, thiserror::Error)]
+pub enum HandoverError {
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    #[error(transparent)]
+    Probe(#[from] AddressProbeError),
+    #[error("{0} is not draining its connections; see its log")]
+    PeerNotDraining(NodeName),
+    #[error("cannot add the local route for connection draining: {0}")]
+    LocalRoute(NetworkError),
+    #[error("cannot list the TCP connections in /proc: {0}")]
+    ListConnections(io::Error),
+    #[error("nft does not support the interface name {0}")]
+    InterfaceName(String),
+    #[error("the program nft is missing (install the package nftables)")]
+    NftMissing,
+    #[error(transparent)]
+    NftCall(#[from] CallError),
+    #[error(transparent)]
+    NftFailed(#[from] ExitFailure),
+    #[error("the kernel rejects the nftables rules for connection draining: {output}")]
+    RulesRejected { output: String },
+    #[error("only root can test connection draining; run `sudo systole check`")]
+    NeedsRoot,
+}

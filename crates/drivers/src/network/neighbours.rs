@@ -1,0 +1,125 @@
+//! Schedules probes of other hosts on the heartbeat networks. They show whether a silent peer's host is up, and which
+//! hosts outside the cluster are reachable.
+
+mod discovery;
+mod host_check;
+mod host_probe;
+mod known_hosts;
+#[cfg(test)]
+mod tests;
+
+use crate::task::{Locked, Task};
+use discovery::NeighbourDiscovery;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use systole_config::Configuration;
+use systole_core::{HostCheckResult, Input, LinkName, NetworkResponse, NodeName};
+use systole_protocol::bridge::ToHeart;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+
+/// The interval between rounds while the heart process requests reachability reports, and the interval otherwise.
+const ROUND: Duration = Duration::from_millis(150);
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The number of discovery rounds after start-up, one per second.
+const FIRST: usize = 5;
+/// While reports are requested, the interfaces are refreshed once in this many rounds.
+const REFRESH_ROUNDS: usize = 200;
+
+/// A request for reachability reports: the interfaces to probe, and the cluster's addresses to exclude.
+#[derive(Debug, Clone, Default)]
+struct ReachabilityRequest {
+    interfaces: Vec<String>,
+    nodes: Vec<IpAddr>,
+}
+
+/// The running probe of one peer.
+#[derive(Debug)]
+struct HostProbe {
+    pings_stopped: Arc<AtomicBool>,
+    _task: Task,
+}
+
+/// A handle to neighbour discovery and host probes. Dropping it stops them.
+#[derive(Debug)]
+pub struct NeighbourMonitor {
+    census: Locked<NeighbourDiscovery>,
+    look: watch::Sender<ReachabilityRequest>,
+    host_probes: BTreeMap<NodeName, HostProbe>,
+    to_heart: UnboundedSender<ToHeart>,
+}
+
+impl NeighbourMonitor {
+    /// Starts discovering neighbours.
+    pub fn new(configuration: &Configuration, to_heart: UnboundedSender<ToHeart>) -> NeighbourMonitor {
+        let census = Locked::new(NeighbourDiscovery::new(configuration));
+        let (look, looks) = watch::channel(ReachabilityRequest::default());
+        tokio::spawn(discover(census.clone(), looks, to_heart.clone()));
+        NeighbourMonitor { census, look, host_probes: BTreeMap::new(), to_heart }
+    }
+
+    /// Checks within `span` whether the host with these addresses is up, and reports to the heart process.
+    pub fn examine(&self, node: NodeName, addresses: Vec<IpAddr>, span: Duration) {
+        let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
+        let pings_stopped =
+            self.host_probes.get(&node).map(|probe| Arc::clone(&probe.pings_stopped)).unwrap_or_default();
+        tokio::spawn(async move {
+            let pulse = match host_check::examine(&census, &addresses, span).await {
+                HostCheckResult::Beats if pings_stopped.load(Ordering::Relaxed) => HostCheckResult::ArpOnly,
+                pulse => pulse,
+            };
+            // A closed queue means that heart is gone.
+            let _ = to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { node, result: pulse })));
+        });
+    }
+
+    /// Starts or replaces the continuous host probe of `node`. Empty `links` stop it.
+    pub fn set_host_probe(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
+        let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
+        self.host_probes.remove(&node);
+        if !links.is_empty() {
+            let pings_stopped = Arc::default();
+            let probe = host_probe::run(census, node.clone(), links, addresses, Arc::clone(&pings_stopped), to_heart);
+            self.host_probes.insert(node, HostProbe { pings_stopped, _task: Task::spawn(probe) });
+        }
+    }
+
+    /// Requests a report in every round of the hosts that answer on `interfaces`, excluding the cluster's `nodes`.
+    pub fn report_reachability(&self, interfaces: Vec<String>, nodes: Vec<IpAddr>) {
+        self.look.send_replace(ReachabilityRequest { interfaces, nodes });
+    }
+}
+
+/// Discovers and probes neighbours until the handle is dropped.
+async fn discover(
+    census: Locked<NeighbourDiscovery>,
+    mut looks: watch::Receiver<ReachabilityRequest>,
+    to_heart: UnboundedSender<ToHeart>,
+) {
+    let mut asked: Vec<String> = Vec::new();
+    for round in 0.. {
+        let ReachabilityRequest { interfaces, nodes } = looks.borrow_and_update().clone();
+        census.lock().listen();
+        for interface in std::mem::replace(&mut asked, interfaces) {
+            let hosts = census.lock().outsiders(&interface, &nodes);
+            let _ = to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::Outside { interface, hosts })));
+        }
+        if asked.is_empty() || round < FIRST || round % REFRESH_ROUNDS == 0 {
+            census.lock().update();
+        }
+        asked.iter().for_each(|interface| census.lock().ask(interface, &nodes, round));
+        if asked.is_empty() {
+            let pause = if round < FIRST { Duration::from_secs(1) } else { IDLE_INTERVAL };
+            let _ = tokio::time::timeout(pause, looks.changed()).await;
+        } else {
+            // Give the probed hosts a full round to reply, even if the request changes.
+            tokio::time::sleep(ROUND).await;
+        }
+        if looks.has_changed().is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The host probe for fast failure detection: continuously pings a peer on each shared network, or uses ARP. The core
+//! sets the timing and interprets the results.
+
+use super::discovery::NeighbourDiscovery;
+use crate::network::kernel;
+use crate::network::wire::arp_socket::{ArpSocket, ProbeSent};
+use crate::network::wire::rate_limit::ProbePriority;
+use crate::task::Locked;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use systole_core::{HostProbeProtocol, HostProbeSchedule, Input, LinkName, NetworkResponse, NodeName};
+use systole_protocol::bridge::ToHeart;
+use systole_sys::icmp::EchoSocket;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::{Instant, sleep, sleep_until};
+
+/// After this many unanswered rounds the sockets are opened again: an interface or an address may have changed.
+const REOPEN: u32 = 50;
+/// Once in this many rounds, check whether a third host is available as a reference.
+const NEIGHBOURS_EVERY: u16 = 25;
+/// The most echo replies that are read in one round, so that a flood cannot block the process.
+const BURST: usize = 64;
+
+/// The peer's host on one segment.
+struct HostProbeTarget {
+    asker: ArpSocket,
+    /// The ICMP socket, or `None` for IPv6.
+    echo: Option<EchoSocket>,
+    /// The addresses that replied to the last ping, which the next ping confirms to the kernel. Otherwise the kernel
+    /// revalidates the MAC address twice a minute, and if those frames are lost it delays both pings and unicast
+    /// heartbeats for a second.
+    echoed: Vec<Ipv4Addr>,
+}
+
+/// Probes the peer and reports each change to the heart process, until the task is dropped.
+pub async fn run(
+    census: Locked<NeighbourDiscovery>,
+    node: NodeName,
+    links: Vec<LinkName>,
+    addresses: Vec<IpAddr>,
+    pings_stopped: Arc<AtomicBool>,
+    to_heart: UnboundedSender<ToHeart>,
+) {
+    let (mut pulser, mut unanswered, mut has_neighbour) = (HostProbeSchedule::default(), 0, true);
+    let mut targets = open(&census.lock(), &links, &addresses);
+    for sequence in (0..=u16::MAX).cycle() {
+        let (asked, arp) = (Instant::now(), pulser.wants_arp());
+        let withheld = targets
+            .iter_mut()
+            .filter_map(|target| target.ask(pulser.wants_ping().then_some(sequence), arp).err())
+            .count();
+        let mut listen = || targets.iter_mut().filter_map(|target| target.answer(arp)).min();
+        let mut answer = listen();
+        if answer != Some(HostProbeProtocol::Icmp) {
+            sleep(pulser.timeout()).await;
+            answer = answer.into_iter().chain(listen()).min();
+        }
+        if answer.is_none() && withheld > 0 {
+            continue;
+        }
+        if let Some(echo) = pulser.note(answer) {
+            let _ = to_heart
+                .send(ToHeart::Input(Input::Reply(NetworkResponse::HostProbe { echo, node: Some(node.clone()) })));
+        }
+        pings_stopped.store(pulser.have_pings_stopped(), Ordering::Relaxed);
+        if answer.is_some() && sequence.is_multiple_of(NEIGHBOURS_EVERY) {
+            let any = targets.iter().any(|target| census.lock().knows_third_machine(&target.asker.segment));
+            if std::mem::replace(&mut has_neighbour, any) != any {
+                let _ = to_heart
+                    .send(ToHeart::Input(Input::Reply(NetworkResponse::Neighbours { node: node.clone(), any })));
+            }
+        }
+        unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
+        if unanswered == REOPEN {
+            (targets, unanswered) = (open(&census.lock(), &links, &addresses), 0);
+        }
+        sleep_until(asked + pulser.pause()).await;
+    }
+}
+
+fn open(census: &NeighbourDiscovery, links: &[LinkName], addresses: &[IpAddr]) -> Vec<HostProbeTarget> {
+    let snapshot = kernel::snapshot().unwrap_or_default();
+    let target = |interface| {
+        let (segment, source) =
+            [false, true].into_iter().find_map(|v6| census.segment(&snapshot, interface, v6, addresses))?;
+        let mut asker = ArpSocket::open(&snapshot, segment, |ip| census.services.contains(ip)).ok()?;
+        asker.source = Some(source);
+        let _ = asker.receive_only(&[]);
+        // Invert the pid, because other pings of this process use it as their id.
+        let id = !(std::process::id() & 0xffff) as u16;
+        let echo = if let IpAddr::V4(source) = source { EchoSocket::open_at(id, source).ok() } else { None };
+        Some(HostProbeTarget { asker, echo, echoed: Vec::new() })
+    };
+    census.interfaces(&snapshot).filter(|on| links.iter().any(|link| *link.0 == on.name)).filter_map(target).collect()
+}
+
+/// The ARP rate limit suppressed the probe, so the round proves nothing.
+struct RateLimited;
+
+impl HostProbeTarget {
+    /// Sends a ping with the sequence number `ping`, an ARP request, or both. A send error counts as no reply.
+    fn ask(&mut self, ping: Option<u16>, arp: bool) -> Result<(), RateLimited> {
+        if arp {
+            // Discard queued replies to the kernel's own requests, which may be hours old.
+            self.asker.claims();
+        }
+        let mut sent = Ok(());
+        for ip in &self.asker.segment.ips {
+            if let (IpAddr::V4(ip), Some(echo), Some(sequence)) = (ip, &mut self.echo, ping) {
+                let send = if self.echoed.contains(ip) { EchoSocket::send_again } else { EchoSocket::send };
+                let _ = send(echo, *ip, sequence, b"systole pulse");
+            }
+            if (arp || ip.is_ipv6()) && self.asker.request(*ip, ProbePriority::Normal) == Ok(ProbeSent::RateLimited) {
+                sent = Err(RateLimited);
+            }
+        }
+        self.echoed.clear();
+        sent
+    }
+
+    fn answer(&mut self, arp: bool) -> Option<HostProbeProtocol> {
+        let v6 = self.asker.segment.first.is_ipv6();
+        let claims = if arp || v6 { self.asker.claims() } else { Vec::new() };
+        let ips = &self.asker.segment.ips;
+        let claimed = claims.iter().any(|claim| ips.contains(&claim.ip) && claim.wants.is_none());
+        let senders = std::iter::from_fn(|| Some(self.echo.as_mut()?.receive().ok()??.from));
+        self.echoed.extend(senders.take(BURST).filter(|from| ips.contains(&IpAddr::V4(*from))));
+        if !self.echoed.is_empty() || claimed && v6 {
+            Some(HostProbeProtocol::Icmp)
+        } else {
+            claimed.then_some(HostProbeProtocol::Arp)
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! The ARP probe before a failover, which checks whether any host still has the group's addresses.
+
+mod segment;
+pub mod service;
+
+pub use segment::AddressResponder;
+
+use super::error::{AddressProbeError, NetworkError};
+use super::kernel;
+use super::wire::rate_limit::FrameReservation;
+use super::wire::{Mac, format_mac};
+use crate::task::{Locked, Task};
+use crate::tick;
+use segment::{SegmentProbe, TURNS};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use systole_config::address::AddressSpec;
+use systole_core::ArpProbeResult;
+
+/// A host that has passed the proxy ARP test is not tested again for this long.
+const TRUSTED: Duration = Duration::from_secs(60);
+/// The number of ticks for which to keep listening after an unanswered probe; the start follows within them. With a
+/// clock timeout, a stall would close the sockets just when they are needed most.
+const LISTEN_TICKS: usize = 3;
+/// A live service accepts or refuses a connection within this fraction of the probe's duration.
+const SOON: u32 = 6;
+
+/// The result of probing a group's addresses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum AddressProbeResult {
+    Silent,
+    Held(AddressResponder),
+    /// The probe is inconclusive.
+    Inconclusive(AddressProbeError),
+}
+
+impl AddressProbeResult {
+    /// Converts the result for the core. `serves` is whether the service responded at the address.
+    pub fn for_core(self, serves: Option<bool>) -> ArpProbeResult {
+        match self {
+            AddressProbeResult::Silent => ArpProbeResult::Silent,
+            AddressProbeResult::Inconclusive(error) => ArpProbeResult::Useless { why: error.to_string() },
+            AddressProbeResult::Held(AddressResponder { ip, mac }) => {
+                ArpProbeResult::Answered { address: ip.to_string(), by: format_mac(mac), serves }
+            }
+        }
+    }
+}
+
+/// The sockets of an unanswered probe, and the task that closes them. Another node may be about to take the same
+/// addresses and may have missed our requests. So both listen until their start begins, and the later one yields.
+type RaceListener = (Vec<SegmentProbe>, Task);
+
+/// Runs ARP probes. Clones share their state.
+#[derive(Debug, Clone, Default)]
+pub struct AddressProber {
+    services: Arc<BTreeSet<IpAddr>>,
+    trusted: Locked<BTreeMap<Mac, Instant>>,
+    /// The sockets that are still listening, by the first address of their group.
+    race_listeners: Locked<BTreeMap<IpAddr, RaceListener>>,
+}
+
+impl AddressProber {
+    /// Creates a prober that never uses `services` as decoys or source addresses.
+    pub fn new(services: Arc<BTreeSet<IpAddr>>) -> AddressProber {
+        AddressProber { services, ..AddressProber::default() }
+    }
+
+    /// Probes up to three times within `span`. A reply adds one round to test for proxy ARP, which never delays a
+    /// failover.
+    pub async fn probe(&self, specs: &[AddressSpec], span: Duration) -> AddressProbeResult {
+        let probed = async {
+            let mut all = self.open(specs)?;
+            let probed = self.run_rounds(&mut all, span).await?;
+            if let (AddressProbeResult::Silent, Some(first)) = (&probed, specs.first()) {
+                self.keep_listening(first.ip, all);
+            }
+            Ok(probed)
+        };
+        probed.await.unwrap_or_else(AddressProbeResult::Inconclusive)
+    }
+
+    /// Probes the addresses and, if a host replies, calls `service` to check whether it serves clients.
+    ///
+    /// The service is also silent if its address has just expired, so the probe is then repeated. As in the core, two
+    /// unanswered probes override an earlier reply.
+    pub async fn probe_with_service<F: Future<Output = bool>>(
+        &self,
+        specs: &[AddressSpec],
+        span: Duration,
+        service: impl FnOnce(IpAddr) -> F,
+    ) -> ArpProbeResult {
+        let probed = self.probe(specs, span).await;
+        let AddressProbeResult::Held(AddressResponder { ip, .. }) = probed else { return probed.for_core(None) };
+        let mut service = pin!(service(ip));
+        if let Ok(serves) = tokio::time::timeout(span / SOON, &mut service).await {
+            return probed.for_core(Some(serves));
+        }
+        let (serves, again) = tokio::join!(service, self.probe(specs, span));
+        let gone = !serves
+            && again == AddressProbeResult::Silent
+            && self.probe(specs, span).await == AddressProbeResult::Silent;
+        if gone { ArpProbeResult::Silent } else { probed.for_core(Some(serves)) }
+    }
+
+    /// Returns a host that has taken one of the addresses since their probe, or is probing with higher priority.
+    pub fn overtaken(&self, specs: &[AddressSpec]) -> Option<AddressResponder> {
+        let (mut all, _) = self.race_listeners.lock().remove(&specs.first()?.ip)?;
+        all.iter_mut().find_map(|questions| questions.listen().ok().and(questions.holder))
+    }
+
+    fn keep_listening(&self, first: IpAddr, all: Vec<SegmentProbe>) {
+        let vigils = self.race_listeners.clone();
+        let end = Task::spawn(async move {
+            for _ in 0..LISTEN_TICKS {
+                tick::next().await;
+            }
+            vigils.lock().remove(&first);
+        });
+        self.race_listeners.lock().insert(first, (all, end));
+    }
+
+    fn open(&self, specs: &[AddressSpec]) -> Result<Vec<SegmentProbe>, NetworkError> {
+        let snapshot = kernel::recent()?;
+        let segments = snapshot.segments(&snapshot.place_all(specs)?)?;
+        segments.into_iter().map(|segment| SegmentProbe::open(&snapshot, segment, &self.services)).collect()
+    }
+
+    async fn run_rounds(
+        &self,
+        all: &mut [SegmentProbe],
+        span: Duration,
+    ) -> Result<AddressProbeResult, AddressProbeError> {
+        let needed: Vec<FrameReservation> = all.iter().filter_map(SegmentProbe::needed).collect();
+        FrameReservation::gather(&needed).await;
+        for turn in 0..=TURNS {
+            let answered = all.iter().any(|questions| questions.holder.is_some());
+            if turn == TURNS && !answered {
+                break;
+            }
+            all.iter_mut().try_for_each(|questions| questions.send_round(turn))?;
+            tokio::time::sleep(span / TURNS).await;
+            all.iter_mut().try_for_each(SegmentProbe::listen)?;
+            let mut trusted = self.trusted.lock();
+            trusted.retain(|_, since| since.elapsed() < TRUSTED);
+            if let Some(holder) = all.iter().filter_map(|one| one.holder).find(|one| trusted.contains_key(&one.mac)) {
+                return Ok(AddressProbeResult::Held(holder));
+            }
+            if answered && let Some(verdict) = all.iter().find_map(|questions| questions.verdict(turn == TURNS)) {
+                let holder = verdict?;
+                trusted.insert(holder.mac, Instant::now());
+                return Ok(AddressProbeResult::Held(holder));
+            }
+        }
+        if all.iter().any(|questions| !questions.any_sent) {
+            return Err(AddressProbeError::InterfaceBusy);
+        }
+        match all.iter().map(SegmentProbe::silent_reference_host).collect::<Option<Vec<_>>>().as_deref() {
+            Some([host, ..]) => Err(AddressProbeError::ArpFiltered(*host)),
+            _ => Ok(AddressProbeResult::Silent),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! The rounds of an ARP probe on one segment, and the interpretation of the replies.
+
+use crate::network::error::{AddressProbeError, NetworkError};
+use crate::network::kernel;
+use crate::network::snapshot::{AddressSegment, NetworkSnapshot, v4};
+use crate::network::wire::arp_socket::{ArpSocket, ProbeSent};
+use crate::network::wire::rate_limit::{FrameReservation, ProbePriority};
+use crate::network::wire::{Mac, format_mac, ping};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use systole_sys::probe::ArpObservation;
+use tokio::task::JoinSet;
+
+/// The number of rounds in an unanswered probe.
+pub const TURNS: u32 = 3;
+/// The round in which one request bypasses the rate limit. Two nodes that probe for the same group then see each other,
+/// even if they started at different times.
+const SURE_TURN: u32 = 1;
+/// The number of neighbours that are pinged to find a reference host.
+const PINGED: usize = 3;
+
+/// A machine that has answered for an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AddressResponder {
+    pub ip: IpAddr,
+    pub mac: Mac,
+}
+
+impl std::fmt::Display for AddressResponder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "host {}", format_mac(self.mac))
+    }
+}
+
+/// A reference host that answers pings. If it does not answer ARP too, the network drops ARP requests and an unanswered
+/// probe proves nothing.
+#[derive(Debug)]
+enum ReferenceHost {
+    /// No neighbour has answered a ping. If none does, as on a direct link, an unanswered probe is trusted.
+    Sought(JoinSet<Option<Ipv4Addr>>),
+    Found(IpAddr),
+    Asked(IpAddr),
+    Answered,
+}
+
+/// A running probe on one segment.
+#[derive(Debug)]
+pub struct SegmentProbe {
+    pub holder: Option<AddressResponder>,
+    /// Whether a request for any of the addresses was sent.
+    pub any_sent: bool,
+    asker: ArpSocket,
+    /// The index of the next address to probe.
+    next: usize,
+    decoys_asked: bool,
+    reference: ReferenceHost,
+    /// Addresses that this machine has already, as after a restart of its daemon.
+    present: BTreeSet<IpAddr>,
+}
+
+impl SegmentProbe {
+    /// Opens the socket, and starts pinging neighbours to find a reference host.
+    pub fn open(
+        snapshot: &NetworkSnapshot,
+        segment: AddressSegment,
+        services: &BTreeSet<IpAddr>,
+    ) -> Result<SegmentProbe, NetworkError> {
+        let present = segment.ips.iter().copied().filter(|ip| snapshot.has_ip(*ip)).collect();
+        let interface = segment.interface.name.clone();
+        let mut asker = ArpSocket::open(snapshot, segment, |ip| services.contains(ip))
+            .map_err(|error| NetworkError::packet_socket(&interface, error))?;
+        asker.for_takeover = true;
+        let mut pings = JoinSet::new();
+        if let Some(IpAddr::V4(from)) = asker.source {
+            let hosts = kernel::neighbours(asker.segment.interface.index).into_iter();
+            for host in hosts.filter(|ip| !services.contains(ip)).filter_map(v4).take(PINGED) {
+                pings.spawn(async move { ping::answers(host, from).await.ok()?.then_some(host) });
+            }
+        }
+        let witness = ReferenceHost::Sought(pings);
+        Ok(SegmentProbe {
+            holder: None,
+            any_sent: false,
+            asker,
+            next: 0,
+            decoys_asked: false,
+            reference: witness,
+            present,
+        })
+    }
+
+    /// Reserves ARP frames for this failover. IPv6 is not rate limited.
+    pub fn needed(&self) -> Option<FrameReservation> {
+        let AddressSegment { interface, first, ips, .. } = &self.asker.segment;
+        first.is_ipv4().then(|| FrameReservation::on(interface.index, ips.len()))
+    }
+
+    /// Sends the requests of one round. Decoys are probed in the first, because proxies reply slowly, and after a
+    /// reply.
+    pub fn send_round(&mut self, turn: u32) -> Result<(), NetworkError> {
+        if let Some(holder) = self.holder {
+            self.ask_decoys(match turn {
+                // Repeating the decoys is optional, unless the host has answered for one of them.
+                _ if self.decoys_asked && self.asker.suspects.get(holder.mac).is_none() => ProbePriority::Low,
+                TURNS if !self.decoys_asked => ProbePriority::Must,
+                _ => ProbePriority::Normal,
+            })?;
+        } else if let ReferenceHost::Found(host) | ReferenceHost::Asked(host) = self.reference
+            && self.asker.request(host, ProbePriority::Normal)? != ProbeSent::RateLimited
+        {
+            self.reference = ReferenceHost::Asked(host);
+        }
+        self.ask_addresses(turn)?;
+        if turn == 0 { self.ask_decoys(ProbePriority::Low) } else { Ok(()) }
+    }
+
+    /// Probes as many addresses as the rate limit allows, and the rest in the next round. A node that has one address
+    /// of a group has them all.
+    fn ask_addresses(&mut self, turn: u32) -> Result<(), NetworkError> {
+        // At least one request must go out, and the guaranteed one may have hit a full queue.
+        let must = self.holder.is_none() && (turn == SURE_TURN || turn > SURE_TURN && !self.any_sent);
+        let ips = &self.asker.segment.ips;
+        for (at, ip) in ips.iter().cycle().skip(self.next).take(ips.len()).enumerate() {
+            // Some networks drop requests without a sender address. But only those signal our intent to take the
+            // address over IPv6, or to a peer on the first release.
+            let named = turn == 0 || turn == SURE_TURN && ip.is_ipv4();
+            match self.asker.request_with_intent(
+                *ip,
+                if must && at == 0 { ProbePriority::Must } else { ProbePriority::Normal },
+                named,
+            )? {
+                ProbeSent::RateLimited => break,
+                sent => self.any_sent |= sent == ProbeSent::Yes,
+            }
+            self.next += 1;
+        }
+        Ok(())
+    }
+
+    fn ask_decoys(&mut self, need: ProbePriority) -> Result<(), NetworkError> {
+        let suspect = self.holder.and_then(|holder| self.asker.suspects.get(holder.mac));
+        for decoy in self.asker.decoys.iter().filter(|ip| suspect.is_none_or(|known| !known.decoys.contains(ip))) {
+            if self.asker.request(*decoy, need)? == ProbeSent::RateLimited {
+                return Ok(());
+            }
+        }
+        self.decoys_asked = true;
+        Ok(())
+    }
+
+    /// Processes the frames received since the last call.
+    pub fn listen(&mut self) -> Result<(), NetworkError> {
+        if let ReferenceHost::Sought(pings) = &mut self.reference
+            && let Some(host) = std::iter::from_fn(|| pings.try_join_next()).find_map(|ping| ping.ok()?)
+        {
+            self.reference = ReferenceHost::Found(host.into());
+        }
+        for ArpObservation { ip, mac, asks, wants } in self.asker.listen()? {
+            if wants.is_none()
+                && matches!(self.reference, ReferenceHost::Found(host) | ReferenceHost::Asked(host) if host == ip)
+            {
+                self.reference = ReferenceHost::Answered;
+            }
+            // Two nodes that probe at once would both get no reply. The one with the lower MAC address wins.
+            let goes_first = Some(mac) < self.asker.segment.interface.mac && !self.present.contains(&ip);
+            if self.asker.segment.ips.contains(&ip) && (!asks || goes_first) {
+                self.holder = Some(AddressResponder { ip, mac });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the replying host once it has passed the proxy ARP test, or an error if it failed the test.
+    pub fn verdict(&self, last_turn: bool) -> Option<Result<AddressResponder, AddressProbeError>> {
+        if !self.decoys_asked {
+            return None;
+        }
+        let holder = self.holder?;
+        if self.asker.suspects.is_proxy(holder.mac) {
+            return Some(Err(AddressProbeError::ProxyArp { mac: format_mac(holder.mac) }));
+        }
+        // A router that has answered for one decoy may still answer for the others.
+        (last_turn || self.asker.suspects.get(holder.mac).is_none()).then_some(Ok(holder))
+    }
+
+    /// Returns the reference host if it answered a ping but not ARP.
+    pub fn silent_reference_host(&self) -> Option<IpAddr> {
+        if let ReferenceHost::Asked(host) = self.reference { Some(host) } else { None }
+    }
+}

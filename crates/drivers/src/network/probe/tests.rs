@@ -1,0 +1,303 @@
+//! Tests of the ARP probe over veth pairs. Virtual time keeps probes, mocks and the rate limit in step.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+mod race;
+
+use super::*;
+use crate::network::testing::{FarHost, node, spec};
+use crate::network::wire::rate_limit::{ARP_LIMITER, ProbePriority};
+use crate::testing::{VirtualTime, in_private_network, ip, veth_pair};
+use systole_sys::netlink::Interface;
+use systole_sys::probe::NeighbourSocket;
+
+const SPAN: Duration = Duration::from_millis(300);
+
+/// After this pause the ARP rate limit has room for a whole probe.
+async fn rest() {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
+async fn answer(probes: &AddressProber, specs: &[AddressSpec]) -> AddressResponder {
+    rest().await;
+    match probes.probe(specs, SPAN).await {
+        AddressProbeResult::Held(living) => living,
+        other => panic!("{other:?} for {specs:?}"),
+    }
+}
+
+#[test]
+fn silence_and_an_answer_are_told_apart_for_both_families() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let other = FarHost::with(&[]);
+        let probes = AddressProber::default();
+        let specs = [spec("10.9.0.50/24/left"), spec("fd09::50/64/left")];
+        assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
+        other.add("fd09::50/64");
+        let AddressResponder { ip: six, .. } = answer(&probes, &specs).await;
+        assert_eq!(six.to_string(), "fd09::50");
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        let AddressResponder { ip: four, mac } = answer(&probes, &specs[..1]).await;
+        assert_eq!(four.to_string(), "10.9.0.50");
+        let ArpProbeResult::Answered { address, by, serves } =
+            AddressProbeResult::Held(AddressResponder { ip: four, mac }).for_core(Some(true))
+        else {
+            panic!("told")
+        };
+        assert_eq!((address.as_str(), by.len(), serves), ("10.9.0.50", 17, Some(true)));
+    });
+}
+
+/// Drops ARP requests without a sender address, as port security and ARP-suppressing bridges do.
+pub const DROP_UNNAMED: &str = "nft 'add table netdev port; \
+    add chain netdev port in { type filter hook ingress device right priority 0; }; \
+    add rule netdev port in arp saddr ip 0.0.0.0 drop'";
+const DROP_QUESTIONS: &str = "nft add rule netdev port in arp operation request drop";
+
+#[test]
+fn networks_that_drop_questions_hide_nobody() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let other = FarHost::with(&[]);
+        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        other.run("ip addr add 10.9.0.2/24 dev right");
+        other.run(DROP_UNNAMED);
+        assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        assert!(matches!(probes.probe(&specs, SPAN).await, AddressProbeResult::Held(_)), "asked from 10.9.0.1");
+        other.run(DROP_QUESTIONS);
+        // Without a known neighbour there is no reference host, so the silence is trusted.
+        ip("neigh flush dev left");
+        assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
+        let mac = other.run("ip -o link show right | sed 's/.*ether \\([^ ]*\\).*/\\1/'");
+        ip(&format!("neigh replace 10.9.0.2 lladdr {} dev left nud stale", mac.trim()));
+        // The reference host is probed once it has answered a ping, if the rate limit allows.
+        rest().await;
+        let round = probes.probe(&specs, SPAN).await;
+        assert_eq!(round, AddressProbeResult::Inconclusive(AddressProbeError::ArpFiltered([10, 9, 0, 2].into())));
+    });
+}
+
+/// ARP frames that came to the right end of the cable.
+const COUNT: &str = "nft 'add table netdev seen; \
+    add chain netdev seen in { type filter hook ingress device right priority -1; }; add rule netdev seen in meta protocol arp counter'";
+
+fn counted() -> u64 {
+    let out = std::process::Command::new("nft").args(["list", "table", "netdev", "seen"]).output().unwrap();
+    let text = String::from_utf8(out.stdout).unwrap();
+    text.split_once("packets ").and_then(|(_, rest)| rest.split(' ').next()).unwrap().parse().unwrap()
+}
+
+#[test]
+fn several_groups_asked_at_once_stay_below_the_limit_of_a_port() {
+    for count in [2, 5, 7] {
+        in_private_network(move || async move {
+            // Both ends are here, so what leaves one is heard at the other.
+            veth_pair();
+            let _time = VirtualTime::start();
+            let (network, _) = node(None);
+            let specs: Vec<_> = (50..50 + count).map(|n| [spec(&format!("10.9.0.{n}/24/left"))]).collect();
+            assert!(std::process::Command::new("sh").args(["-c", COUNT]).status().unwrap().success());
+            let span = Duration::from_millis(600);
+            let mut rounds = tokio::task::JoinSet::new();
+            for specs in specs.clone() {
+                let probes = network.probes.clone();
+                rounds.spawn(async move { probes.probe(&specs, span).await });
+            }
+            assert!(rounds.join_all().await.iter().all(|round| *round == AddressProbeResult::Silent));
+            for specs in &specs {
+                network.take(specs).await.unwrap();
+            }
+            let frames = counted();
+            assert!((2 * count..=14).contains(&frames), "{count} groups: {frames} frames within a second");
+        });
+    }
+}
+
+#[test]
+fn rate_limited_probe_still_sends_one_request_with_intent() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        let mut netlink = systole_sys::netlink::Netlink::open().unwrap();
+        let (left, right) = (netlink.interface("left").unwrap(), netlink.interface("right").unwrap());
+        let busy = || {
+            while ARP_LIMITER.with_borrow_mut(|pace| pace.admit(left.index, 0, ProbePriority::Normal, tick::now())) {}
+        };
+        let wire = NeighbourSocket::on(&right, false).unwrap();
+        busy();
+        assert_eq!(probes.probe(&specs, SPAN * 2).await, AddressProbeResult::Silent);
+        let heard = wire.receive().unwrap();
+        assert!(heard.iter().any(|heard| heard.asks && Some(heard.mac) == left.mac), "{heard:?}");
+        let other = FarHost::with(&[]);
+        other.run(DROP_UNNAMED);
+        other.run("ip addr add 10.9.0.50/24 dev right");
+        busy();
+        assert!(matches!(probes.probe(&specs, SPAN * 2).await, AddressProbeResult::Held(_)));
+    });
+}
+
+#[test]
+fn another_interface_of_this_machine_on_the_same_network_is_nobody_else() {
+    in_private_network(|| async {
+        // Both ends are here, and the kernel answers on either for what any of them has.
+        veth_pair();
+        let _time = VirtualTime::start();
+        ip("addr add 10.9.0.50/24 dev left");
+        assert_eq!(
+            AddressProber::default().probe(&[spec("10.9.0.50/24/left")], SPAN).await,
+            AddressProbeResult::Silent
+        );
+    });
+}
+
+#[test]
+fn concurrent_prober_wins_unless_the_address_is_local() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
+        let other = NeighbourSocket::on(&Interface { mac: Some([0, 0, 0, 0, 0, 1]), ..right }, false).unwrap();
+        let asking = tokio::spawn(async move {
+            loop {
+                other.probe("10.9.0.50".parse().unwrap(), None).unwrap();
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        });
+        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        assert!(matches!(probes.probe(&specs, SPAN).await, AddressProbeResult::Held(_)));
+        ip("addr add 10.9.0.50/24 dev left");
+        assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
+        asking.abort();
+    });
+}
+
+/// Mocks a failing service check: runs `first` on the far host, waits for `rounds` probes, and runs `then`.
+async fn keeps_silent(other: &FarHost, first: &str, rounds: f64, then: &str) -> bool {
+    other.run(first);
+    tokio::time::sleep(SPAN.mul_f64(rounds)).await;
+    other.run(then);
+    false
+}
+
+#[test]
+fn an_address_that_ends_while_its_service_is_asked_is_no_living_address() {
+    const LOSE: &str = "ip addr del 10.9.0.50/24 dev right";
+    const ADD: &str = "ip addr add 10.9.0.50/24 dev right";
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let other = FarHost::with(&[]);
+        let probes = AddressProber::default();
+        let specs = [spec("10.9.0.50/24/left")];
+        let lives = |wire: &ArpProbeResult| matches!(wire, ArpProbeResult::Answered { serves: Some(false), .. });
+        for (first, rounds, then, living) in [
+            ("true", 0.0, "true", true),
+            ("true", 1.5, "true", true),
+            (LOSE, 0.5, "true", false),
+            // One silent round may be a network that was slow.
+            (LOSE, 1.5, ADD, true),
+        ] {
+            other.run(&format!("{LOSE} 2>&-; {ADD}"));
+            let wire = probes.probe_with_service(&specs, SPAN, |_| keeps_silent(&other, first, rounds, then)).await;
+            assert!(
+                lives(&wire) == living && (living || wire == ArpProbeResult::Silent),
+                "{first} {rounds} {then}: {wire:?}"
+            );
+        }
+        other.run(&format!("{LOSE} 2>&-; {ADD}"));
+        let wire = probes.probe_with_service(&specs, SPAN, |_| std::future::ready(true)).await;
+        assert!(matches!(wire, ArpProbeResult::Answered { serves: Some(true), .. }), "{wire:?}");
+    });
+}
+
+/// Another machine at the other end of the cable.
+fn beyond() -> Interface {
+    let right = systole_sys::netlink::Netlink::open().unwrap().interface("right").unwrap();
+    Interface { mac: Some([2, 0, 0, 0, 0, 9]), ..right }
+}
+
+#[test]
+fn proxy_arp_makes_the_probe_inconclusive() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        // The far end answers every request, as some routers and clouds do.
+        let right = beyond();
+        let (ear, mouth) =
+            (NeighbourSocket::on(&right, false).unwrap(), systole_sys::announce::Announcer::on(&right).unwrap());
+        let proxy = tokio::spawn(async move {
+            loop {
+                for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                    mouth.announce(asked).unwrap();
+                }
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+        });
+        let probes = AddressProber::default();
+        match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
+            AddressProbeResult::Inconclusive(why) => {
+                assert!(matches!(why, AddressProbeError::ProxyArp { .. }), "{why}")
+            }
+            round => panic!("{round:?}"),
+        }
+        proxy.abort();
+    });
+}
+
+#[test]
+fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is_none() {
+    for (others_after_ms, proxy) in [(150, true), (10_000, false)] {
+        in_private_network(move || async move {
+            veth_pair();
+            let _time = VirtualTime::start();
+            let right = beyond();
+            let ear = NeighbourSocket::on(&right, false).unwrap();
+            let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
+            // The far end answers for the service address and one decoy at once, and for the others later.
+            let slow = tokio::spawn(async move {
+                let (start, ours) = (tokio::time::Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
+                let mut first = None;
+                loop {
+                    for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
+                        let now = asked == ours || asked == *first.get_or_insert(asked);
+                        if now || start.elapsed() > Duration::from_millis(others_after_ms) {
+                            mouth.announce(asked).unwrap();
+                        }
+                    }
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            });
+            let probes = AddressProber::default();
+            match probes.probe(&[spec("10.9.0.50/24/left")], SPAN).await {
+                AddressProbeResult::Inconclusive(why) => {
+                    assert!(proxy && matches!(why, AddressProbeError::ProxyArp { .. }), "{why}")
+                }
+                AddressProbeResult::Held(living) => {
+                    assert!(!proxy && living.ip.to_string() == "10.9.0.50", "{living:?}")
+                }
+                AddressProbeResult::Silent => panic!("silent"),
+            }
+            slow.abort();
+        });
+    }
+}
+
+#[test]
+fn unusable_interface_gives_a_reason() {
+    in_private_network(|| async {
+        veth_pair();
+        let _time = VirtualTime::start();
+        let probes = AddressProber::default();
+        for (word, says) in
+            [("10.9.0.50/24/lo", "not an Ethernet interface"), ("10.9.0.50/24/eth9", "there is no interface eth9")]
+        {
+            match probes.probe(&[spec(word)], SPAN).await {
+                AddressProbeResult::Inconclusive(why) => assert!(why.to_string().contains(says), "{why}"),
+                round => panic!("{word}: {round:?}"),
+            }
+        }
+    });
+}

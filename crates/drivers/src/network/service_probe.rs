@@ -1,0 +1,128 @@
+//! Probes one service address from the standby: its ports by TCP SYN, and the address by ARP if no port answers.
+
+use super::kernel;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
+use super::wire::arp_socket::{ArpSocket, ProbeSent};
+use super::wire::rate_limit::ProbePriority;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use systole_config::address::AddressSpec;
+use systole_core::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
+use systole_host::links::resolve;
+use systole_sys::syn::{PortState, SynProbe};
+use tokio::time::sleep;
+
+/// The pauses before answers are read. They wait in the socket, so a stall of this process loses none.
+const PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(480)];
+/// The number of neighbours that are probed to find out which node is cut off.
+const NEIGHBOURS: usize = 2;
+
+/// A probe of one service address, with the interface and source address to use.
+#[derive(Debug)]
+pub struct ServiceProbe {
+    snapshot: Arc<NetworkSnapshot>,
+    segment: AddressSegment,
+    source: IpAddr,
+    services: Arc<BTreeSet<IpAddr>>,
+}
+
+/// The reason why this node cannot probe a service address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CannotProbe {
+    /// This node has no address of its own in the subnet. That is normal for an address that a provider routes.
+    NoOwnAddress,
+    /// The interface is missing or down, or the service address is on this node. Other checks report those.
+    Unavailable,
+}
+
+impl ServiceProbe {
+    /// Finds the interface and the source address from which to probe `spec`.
+    pub fn of(spec: &AddressSpec, services: &Arc<BTreeSet<IpAddr>>) -> Result<ServiceProbe, CannotProbe> {
+        let snapshot = kernel::recent().map_err(|_| CannotProbe::Unavailable)?;
+        let segments = snapshot.place(spec).and_then(|place| snapshot.segments(&[place]));
+        let segment = segments.unwrap_or_default().pop().ok_or(CannotProbe::Unavailable)?;
+        let interface = &segment.interface;
+        if snapshot.has_ip(spec.ip) || !interface.up || !interface.carrier {
+            return Err(CannotProbe::Unavailable);
+        }
+        let own = snapshot.own(interface.index, |ip| services.contains(ip)).find(|own| own.network_contains(spec.ip));
+        let source = own.ok_or(CannotProbe::NoOwnAddress)?.ip;
+        Ok(ServiceProbe { snapshot, segment, source, services: Arc::clone(services) })
+    }
+
+    /// Returns the name of the outgoing interface.
+    pub fn interface(&self) -> &str {
+        &self.segment.interface.name
+    }
+
+    /// Probes the address and these ports once.
+    pub async fn run(&self, ports: &BTreeSet<u16>) -> ServiceResults {
+        let ports = if ports.is_empty() { BTreeMap::new() } else { self.ports(ports).await };
+        let address =
+            if ports.values().any(|response| matches!(response, ServiceResponse::Open | ServiceResponse::Refused)) {
+                Some(ServiceResponse::Open)
+            } else {
+                let answers = self.first_to_answer(&[self.segment.first]).await;
+                answers.map(|host| if host.is_some() { ServiceResponse::Open } else { ServiceResponse::Silent })
+            };
+        let ports = ports.into_iter().map(|(port, response)| (ServiceTarget::Port(port), response));
+        address.map(|response| (ServiceTarget::Address, response)).into_iter().chain(ports).collect()
+    }
+
+    async fn ports(&self, ports: &BTreeSet<u16>) -> BTreeMap<u16, ServiceResponse> {
+        let sequence = RandomState::new().hash_one(0_u8) as u32;
+        let probe = SynProbe::open(self.interface(), self.source, self.segment.first, sequence).ok();
+        let send = |port: u16| match probe.as_ref().map(|probe| probe.send(port)) {
+            Some(Ok(())) => (port, ServiceResponse::Silent),
+            _ => (port, ServiceResponse::Unsent),
+        };
+        let mut responses: BTreeMap<_, _> = ports.iter().copied().map(send).collect();
+        for pause in PAUSES {
+            sleep(pause).await;
+            for (port, state) in probe.iter().flat_map(SynProbe::answers).filter(|(port, _)| ports.contains(port)) {
+                responses.insert(
+                    port,
+                    if state == PortState::Open { ServiceResponse::Open } else { ServiceResponse::Refused },
+                );
+            }
+            if responses.values().all(|response| *response != ServiceResponse::Silent) {
+                break;
+            }
+        }
+        responses
+    }
+
+    /// The router or another host of the network that answers this node.
+    pub async fn answering_neighbour(&self) -> Option<IpAddr> {
+        let router = match self.source {
+            IpAddr::V4(_) => resolve::gateway().ok().map(IpAddr::V4),
+            IpAddr::V6(_) => resolve::gateway6(self.interface()).map(IpAddr::V6),
+        };
+        let own = self.snapshot.with_ip(self.source).next()?;
+        let is_near = |ip: IpAddr| own.network_contains(ip) || own.ip.is_ipv6() && ip.is_ipv6();
+        let others = kernel::neighbours(own.index).into_iter().filter(|ip| Some(*ip) != router);
+        let hosts = router.into_iter().chain(others).filter(|ip| is_near(*ip) && !self.services.contains(ip));
+        self.first_to_answer(&hosts.take(NEIGHBOURS).collect::<Vec<_>>()).await?
+    }
+
+    /// Probes `hosts` by ARP and returns the first that replies. The outer `None` means that no request was sent, for
+    /// example because the rate limit reserves frames for failovers.
+    async fn first_to_answer(&self, hosts: &[IpAddr]) -> Option<Option<IpAddr>> {
+        let mut asker = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip)).ok()?;
+        // Without the filter more frames are read, with the same result.
+        let _ = asker.receive_only(hosts);
+        if hosts.iter().filter(|host| asker.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count() == 0 {
+            return None;
+        }
+        for pause in PAUSES {
+            sleep(pause).await;
+            if let Some(heard) = asker.claims().iter().find(|heard| hosts.contains(&heard.ip)) {
+                return Some(Some(heard.ip));
+            }
+        }
+        Some(None)
+    }
+}

@@ -1,0 +1,199 @@
+//! Detects whether the network answers ARP from a cache, as EVPN switches and access points do even for a dead host.
+//! The standby sends an ARP request for a service address, and asks the active node whether it received it.
+
+use super::kernel;
+use super::reporter::NetworkReporter;
+use super::snapshot::{AddressSegment, NetworkSnapshot};
+use super::sockets::PacketSocket;
+use super::wire::arp_socket::{ArpSocket, ProbeSent};
+use super::wire::format_mac;
+use super::wire::rate_limit::ProbePriority;
+use crate::peer_messages::{PeerMessage, PeerSender};
+use crate::task::Task;
+use crate::tick;
+use crate::work::TaskReport;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_config::address::AddressSpec;
+use systole_config::{Configuration, Resource};
+use systole_core::{ArpProbeMode, ArpTest, Input, NetworkResponse, NodeName};
+use systole_protocol::{Finding, FindingKind};
+use systole_sys::probe::NeighbourSocket;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// Seconds between two tests of a network.
+const PERIOD_S: u32 = 15;
+/// After a start or a move, the first tests follow each other within a second until one has a result.
+const QUICK_TRIES: u32 = 5;
+const ARP_TIMEOUT: Duration = Duration::from_millis(100);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many consecutive requests must go unseen, because a full queue may drop one.
+const UNSEEN_IN_A_ROW: u32 = 2;
+/// A peer chooses the keys of the listeners, so their number is bounded.
+const LISTENERS_MAX: usize = 64;
+
+/// The active node's report on the request with that number.
+#[derive(Debug, Clone)]
+struct PeerReport {
+    node: NodeName,
+    number: u32,
+    seen: bool,
+}
+
+/// Both sides of the test. It ends when dropped.
+#[derive(Debug)]
+pub struct ArpSuppression {
+    peers: PeerSender,
+    /// The listening sockets, by interface index and the peer's source address.
+    listeners: BTreeMap<(u32, IpAddr), PacketSocket<NeighbourSocket>>,
+    peer_reports: watch::Sender<Option<PeerReport>>,
+    _tester: Task,
+}
+
+impl ArpSuppression {
+    /// Starts testing the networks of all groups that use ARP probes.
+    pub fn new(
+        configuration: &Configuration,
+        peers: PeerSender,
+        reports: UnboundedSender<TaskReport>,
+    ) -> ArpSuppression {
+        let groups = configuration.groups.iter().zip(&configuration.core.groups);
+        let probed = groups.filter(|(_, settings)| settings.probe == ArpProbeMode::On && !peers.nodes.is_empty());
+        let specs = probed.flat_map(|(group, _)| &group.resources).filter_map(Resource::address).collect();
+        let (sender, peer_reports) = watch::channel(None);
+        let tester = SuppressionTester {
+            specs,
+            peers: peers.clone(),
+            peer_reports,
+            reporter: NetworkReporter(reports),
+            number: 0,
+        };
+        ArpSuppression { peers, listeners: BTreeMap::new(), peer_reports: sender, _tester: Task::spawn(tester.run()) }
+    }
+
+    /// `peer` has requested `target` from `sender`. Only the node that holds the address replies, and only if it was listening.
+    pub fn requested(&mut self, peer: NodeName, number: u32, sender: IpAddr, target: IpAddr) {
+        let Ok(snapshot) = kernel::recent() else { return };
+        let Some(interface) = snapshot.with_ip(target).find_map(|on| snapshot.interface(on.index)) else { return };
+        let key = (interface.index, sender);
+        if let Some(Ok(requests)) = self.listeners.get(&key).map(|socket| socket.broadcast_requests(sender)) {
+            let seen = requests.contains(&target);
+            return PeerSender { nodes: vec![peer], ..self.peers.clone() }.send(&PeerMessage::ArpSeen { number, seen });
+        }
+        if self.listeners.len() >= LISTENERS_MAX {
+            self.listeners.clear();
+        }
+        if let Ok(socket) = NeighbourSocket::on(interface, sender.is_ipv6())
+            && socket.filter_requests_from(sender).is_ok()
+        {
+            self.listeners.insert(key, PacketSocket::new(socket));
+        }
+    }
+
+    /// Handles the active node's report on whether it received request `number`.
+    pub fn reported(&self, node: NodeName, number: u32, seen: bool) {
+        self.peer_reports.send_replace(Some(PeerReport { node, number, seen }));
+    }
+}
+
+/// The standby's side.
+struct SuppressionTester {
+    specs: Vec<AddressSpec>,
+    peers: PeerSender,
+    peer_reports: watch::Receiver<Option<PeerReport>>,
+    reporter: NetworkReporter,
+    number: u32,
+}
+
+/// The tests on one interface.
+#[derive(Default)]
+struct SuppressionProgress {
+    wait_s: u32,
+    without_result: u32,
+    unseen: u32,
+    reported: Option<ArpTest>,
+}
+
+impl SuppressionTester {
+    async fn run(mut self) {
+        let mut interfaces: BTreeMap<String, SuppressionProgress> = BTreeMap::new();
+        while !self.specs.is_empty() {
+            tick::next().await;
+            let Ok(snapshot) = kernel::recent() else { continue };
+            for segment in self.segments(&snapshot) {
+                let progress = interfaces.entry(segment.interface.name.clone()).or_default();
+                progress.wait_s = progress.wait_s.saturating_sub(1);
+                if progress.wait_s == 0 {
+                    let result = self.test(&snapshot, segment, progress.without_result).await;
+                    progress.note(result).into_iter().for_each(|result| self.report(result));
+                }
+            }
+        }
+    }
+
+    /// Returns one segment for each interface whose service addresses are on another node.
+    fn segments(&self, snapshot: &NetworkSnapshot) -> Vec<AddressSegment> {
+        let absent = self.specs.iter().filter(|spec| !snapshot.has_ip(spec.ip));
+        let places: Vec<_> = absent.filter_map(|spec| snapshot.place(spec).ok()).collect();
+        let mut segments = snapshot.segments(&places).unwrap_or_default();
+        segments.dedup_by_key(|segment| segment.interface.index);
+        segments
+    }
+
+    /// Runs one test. Returns `None` unless both the network and the active node reply. A group may be down, so each
+    /// `attempt` uses the next address.
+    async fn test(&mut self, snapshot: &NetworkSnapshot, segment: AddressSegment, attempt: u32) -> Option<ArpTest> {
+        let target = *segment.ips.get((attempt as usize).checked_rem(segment.ips.len())?)?;
+        let mut asker = ArpSocket::open(snapshot, segment, |ip| self.specs.iter().any(|spec| spec.ip == *ip)).ok()?;
+        let sender = asker.source?;
+        asker.receive_only(&[]).ok()?;
+        asker.request(target, ProbePriority::Low).ok().filter(|sent| *sent == ProbeSent::Yes)?;
+        sleep(ARP_TIMEOUT).await;
+        let reply = asker.claims().into_iter().find(|heard| heard.ip == target && heard.wants.is_none())?;
+
+        self.number = self.number.wrapping_add(1);
+        let number = self.number;
+        self.peers.send(&PeerMessage::ArpRequested { number, sender, target });
+        let report = self.peer_reports.wait_for(|report| report.as_ref().is_some_and(|report| report.number == number));
+        let PeerReport { node, seen, .. } = timeout(PEER_TIMEOUT, report).await.ok()?.ok()?.clone()?;
+        Some(ArpTest {
+            interface: asker.segment.interface.name,
+            node,
+            answered_by: format_mac(reply.mac),
+            cached: !seen,
+        })
+    }
+
+    fn report(&self, result: ArpTest) {
+        let ArpTest { interface, node, cached, .. } = &result;
+        let about = FindingKind::ArpSuppression.of(interface);
+        let text = format!(
+            "the network on {interface} answers ARP for {node} from a cache (ARP suppression), so a failover \
+             cannot use ARP probes and waits for deadtime"
+        );
+        self.reporter.send(match cached {
+            true => TaskReport::Found(Finding { remark: true, ..Finding::new(about, text) }),
+            false => TaskReport::Resolved(about),
+        });
+        self.reporter.send(TaskReport::Input(Input::Reply(NetworkResponse::ArpTested(result))));
+    }
+}
+
+impl SuppressionProgress {
+    /// Schedules the next test. Returns the result if it is certain and new.
+    fn note(&mut self, result: Option<ArpTest>) -> Option<ArpTest> {
+        let Some(result) = result else {
+            self.without_result = self.without_result.wrapping_add(1);
+            self.wait_s = if self.without_result < QUICK_TRIES { 1 } else { PERIOD_S };
+            return None;
+        };
+        self.without_result = 0;
+        self.unseen = if result.cached { self.unseen.saturating_add(1) } else { 0 };
+        let is_certain = !result.cached || self.unseen >= UNSEEN_IN_A_ROW;
+        self.wait_s = if is_certain { PERIOD_S } else { 1 };
+        Some(result).filter(|result| is_certain && self.reported.replace(result.clone()).as_ref() != Some(result))
+    }
+}

@@ -1,0 +1,67 @@
+//! Fixtures for network tests: a node with its reports, and a host at the far end of a veth pair.
+#![allow(clippy::unwrap_used)]
+
+use super::ServiceNetwork;
+use crate::testing::{block_until, ip};
+use crate::work::TaskReport;
+use std::process::{Child, Command, Stdio};
+use systole_config::address::AddressSpec;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+pub fn spec(word: &str) -> AddressSpec {
+    AddressSpec::parse(&[word.to_owned()]).unwrap()
+}
+
+/// Creates a node whose service addresses are 10.9.0.50 to 10.9.0.99.
+pub fn node(lifetime_s: Option<u32>) -> (ServiceNetwork, UnboundedReceiver<TaskReport>) {
+    let (sender, reports) = unbounded_channel();
+    (ServiceNetwork::new((50..100).map(|n| [10, 9, 0, n].into()).collect(), lifetime_s, sender), reports)
+}
+
+/// The lines of the log since the last call.
+pub fn logged(reports: &mut UnboundedReceiver<TaskReport>) -> Vec<String> {
+    let text = |report| if let TaskReport::Log { text, .. } = report { Some(text) } else { None };
+    std::iter::from_fn(|| reports.try_recv().ok()).filter_map(text).collect()
+}
+
+/// A host that owns the veth end `right`, in a namespace that ends with its process.
+pub struct FarHost(pub Child);
+
+impl FarHost {
+    pub fn with(addresses: &[&str]) -> FarHost {
+        let mut unshare = Command::new("unshare");
+        unshare.args(["-n", "--", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut far = FarHost(unshare.spawn().unwrap());
+        // The child's first output shows that it has entered its namespace.
+        std::io::Read::read(far.0.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+        ip(&format!("link set right netns {}", far.0.id()));
+        far.run("ip link set lo up; ip link set right up");
+        // Until then the kernel drops frames silently.
+        block_until("both ends are up", || {
+            ip("-o link show left").contains("state UP") && far.run("ip -o link show right").contains("state UP")
+        });
+        addresses.iter().for_each(|address| far.add(address));
+        far
+    }
+
+    /// Adds an address with its prefix length, and blocks until the kernel answers for it. For IPv6 that is deferred work.
+    pub fn add(&self, address: &str) {
+        self.run(&format!("ip addr add {address} dev right {}", if address.contains(':') { "nodad" } else { "" }));
+        let local_route = format!("local {} ", address.split('/').next().unwrap());
+        block_until("the address is in use", || self.run("ip route show table all").contains(&local_route));
+    }
+
+    pub fn run(&self, line: &str) -> String {
+        let done =
+            Command::new("nsenter").args(["-n", "-t", &self.0.id().to_string(), "sh", "-c", line]).output().unwrap();
+        assert!(done.status.success(), "{line}: {done:?}");
+        String::from_utf8(done.stdout).unwrap()
+    }
+}
+
+impl Drop for FarHost {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

@@ -1,0 +1,116 @@
+//! Repairs held addresses as soon as the kernel reports that another program changed them. See interference.rs for the
+//! limits.
+
+use crate::network::addresses::HeldAddresses;
+use crate::network::drift::AddressDrift;
+use crate::network::error::NetworkError;
+use crate::network::interference::Interference;
+use crate::network::kernel;
+use crate::network::snapshot::NetworkSnapshot;
+use crate::task::Locked;
+use crate::tick;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use systole_protocol::bridge::LogLevel;
+
+fn current_drift(addresses: &HeldAddresses) -> Option<(AddressDrift, Arc<NetworkSnapshot>)> {
+    addresses.specs().next()?;
+    let snapshot = kernel::recent().map_err(|why| addresses.reporter.log(LogLevel::Error, why.to_string())).ok()?;
+    Some((AddressDrift::between(addresses.wanted(), &snapshot), snapshot))
+}
+
+/// Restores missing addresses. `removed` are those named by events, which a renewal may already have restored.
+pub fn missing(shared: &Locked<HeldAddresses>, removed: &BTreeSet<IpAddr>) {
+    let addresses = &mut *shared.lock();
+    duplicates(addresses);
+    let Some((drift, snapshot)) = current_drift(addresses) else { return };
+    for ip in removed.intersection(&drift.expired) {
+        let text = format!(
+            "{ip} is gone from its interface; the next heartbeat restores it if this node is still the active node"
+        );
+        addresses.reporter.log(LogLevel::Warn, text);
+    }
+    addresses.source_routes.restore(&drift.expired);
+    for &ip in removed.union(&drift.missing).filter(|ip| !drift.expired.contains(ip)) {
+        // A late renewal is not interference. Counting it would move a healthy group off a busy node.
+        let robbed = !addresses.writer.has_expired(ip);
+        if robbed {
+            addresses.ledger.repaired(ip);
+        }
+        let what = if robbed {
+            "was removed by another program"
+        } else {
+            "expired because this node was too busy to renew it"
+        };
+        let is_missing = drift.missing.contains(&ip);
+        if robbed && is_missing && addresses.ledger.record(Interference::Removed(ip), tick::now()) {
+            pause(shared.clone(), addresses, ip);
+        } else if is_missing && let Err(why) = restore(addresses, ip, &snapshot) {
+            addresses.reporter.log(LogLevel::Error, format!("{ip} {what}, and restoring it failed: {why}"));
+        } else {
+            addresses.reporter.log(LogLevel::Warn, format!("{ip} {what}; restored it"));
+        }
+    }
+}
+
+fn restore(addresses: &mut HeldAddresses, ip: IpAddr, snapshot: &NetworkSnapshot) -> Result<(), NetworkError> {
+    let Some(held) = addresses.held.get_mut(&ip) else { return Ok(()) };
+    held.paused = false;
+    // Retry with a new snapshot: the subnet may come from an address that was just restored.
+    let place = snapshot.place(&held.spec).or_else(|_| kernel::snapshot()?.place(&held.spec))?;
+    // A recreated interface has a new index.
+    let places = [held.place.insert(place).clone()];
+    addresses.add(&places)?;
+    addresses.announce_at(&places, snapshot)
+}
+
+fn pause(shared: Locked<HeldAddresses>, addresses: &mut HeldAddresses, ip: IpAddr) {
+    let (times, window) = Interference::Removed(ip).limit();
+    let text = format!(
+        "{ip} was removed more than {times} times in {window:?}; find and stop the program that removes it. \
+         Retrying in {window:?}"
+    );
+    addresses.reporter.log(LogLevel::Error, text);
+    addresses.held.entry(ip).and_modify(|held| held.paused = true);
+    tokio::spawn(async move {
+        tokio::time::sleep(window).await;
+        shared.lock().ledger.forget(Interference::Removed(ip));
+        shared.lock().held.entry(ip).and_modify(|held| held.paused = false);
+        missing(&shared, &BTreeSet::new());
+    });
+}
+
+/// Re-adds addresses that failed duplicate address detection. Systole disables detection, so another program added
+/// them.
+pub fn duplicates(addresses: &mut HeldAddresses) {
+    let Some((drift, snapshot)) = current_drift(addresses) else { return };
+    for ip in drift.duplicate {
+        if addresses.ledger.record(Interference::Duplicate(ip), tick::now()) {
+            let text = format!(
+                "{ip} failed duplicate address detection again (dadfailed) and stays unusable: another host has \
+                 it, and another program on this node keeps adding it with detection enabled"
+            );
+            addresses.reporter.log(LogLevel::Error, text);
+            continue;
+        }
+        let places = snapshot.find_all(addresses.held.get(&ip).map(|held| &held.spec));
+        let text = format!("{ip} failed duplicate address detection (dadfailed) and was unusable");
+        match addresses.add_again(&places, &snapshot) {
+            Ok(()) => addresses.reporter.log(LogLevel::Warn, format!("{text}; added it again without detection")),
+            Err(why) => addresses.reporter.log(LogLevel::Error, format!("{text}; {why}")),
+        }
+    }
+}
+
+/// Makes the node's own address primary again. Outgoing connections use the primary address; after a network restart
+/// that is a service address, and they would break at the next move.
+pub fn order(addresses: &mut HeldAddresses) {
+    let Some((AddressDrift { ahead, .. }, snapshot)) = current_drift(addresses) else { return };
+    if ahead.iter().all(|ip| addresses.leases.may_add(*ip)) {
+        let places = snapshot.addresses.iter().filter(|on| ahead.contains(&on.ip));
+        let specs = places.filter_map(|on| Some(&addresses.held.get(&on.ip)?.spec));
+        let done = addresses.add_again(&snapshot.find_all(specs), &snapshot);
+        addresses.reporter.warn_of(done);
+    }
+}

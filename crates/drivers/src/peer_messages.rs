@@ -1,0 +1,154 @@
+//! Short unsolicited messages between the hands processes of the nodes. Losing one does little harm, and earlier
+//! versions ignore unknown ones. See hands/src/control/compare.rs for requests and responses.
+
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_core::{ClusterSettings, GroupId, MessageBody, NodeName};
+use systole_protocol::ProbeMessage;
+use systole_protocol::bridge::ToHeart;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// The request number that marks `Lines` as unsolicited. No request uses it.
+const UNASKED: u64 = 0;
+/// The pause before a message is repeated, as any may be lost.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// An unsolicited message to a peer's hands process.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PeerMessage {
+    /// The number of the newest entry in the history of the sender.
+    Newest(u64),
+    /// The digests of the topics for which the sender has delivered a notification.
+    Notified(Vec<u32>),
+    /// The sender has broadcast an ARP request, and asks whether it arrived.
+    ArpRequested {
+        number: u32,
+        sender: IpAddr,
+        target: IpAddr,
+    },
+    ArpSeen {
+        number: u32,
+        seen: bool,
+    },
+    /// The receiver's host paused for this many milliseconds and then recovered.
+    Paused(u64),
+    /// The sender's heart process crashed and all its resources are stopped. Its goodbye follows.
+    Died,
+    /// The sender and the receiver both ran that group until that time, in milliseconds since 1970.
+    SplitBrain {
+        group: GroupId,
+        at_ms: u64,
+    },
+    /// `systole cleanup` has cleared the split brain and the unreachable ports of that group, or of all.
+    Cleanup(Option<GroupId>),
+    /// Ports to probe, and results.
+    Probe(Vec<ProbeMessage>),
+}
+
+impl PeerMessage {
+    /// Encodes the message.
+    pub fn body(&self) -> MessageBody {
+        let text = match self {
+            PeerMessage::Newest(number) => number.to_string(),
+            PeerMessage::Notified(all) => all.iter().fold("told".to_owned(), |text, one| format!("{text} {one:08x}")),
+            PeerMessage::ArpRequested { number, sender, target } => format!("arp-requested {number} {sender} {target}"),
+            PeerMessage::ArpSeen { number, seen } => format!("arp-seen {number} {seen}"),
+            PeerMessage::Paused(ms) => format!("paused {ms}"),
+            PeerMessage::Died => "died".to_owned(),
+            PeerMessage::SplitBrain { group, at_ms } => format!("split-brain {} {at_ms}", group.0),
+            PeerMessage::Cleanup(Some(group)) => format!("cleanup {}", group.0),
+            PeerMessage::Cleanup(None) => "cleanup".to_owned(),
+            PeerMessage::Probe(all) => format!("probe {}", serde_json::to_string(all).unwrap_or_default()),
+        };
+        MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text }
+    }
+
+    /// Parses a message. Returns `None` if it is unknown or not an unsolicited message.
+    pub fn of(body: &MessageBody) -> Option<PeerMessage> {
+        let MessageBody::Lines { number: UNASKED, text, .. } = body else { return None };
+        if let Some(all) = text.strip_prefix("told ") {
+            let all = all.split(' ').map(|one| u32::from_str_radix(one, 16).ok());
+            return all.collect::<Option<_>>().map(PeerMessage::Notified);
+        }
+        if let Some(json) = text.strip_prefix("probe ") {
+            return serde_json::from_str(json).ok().map(PeerMessage::Probe);
+        }
+        Some(match text.splitn(3, ' ').collect::<Vec<_>>()[..] {
+            ["arp-requested", number, addresses] => {
+                let (sender, target) = addresses.split_once(' ')?;
+                PeerMessage::ArpRequested {
+                    number: number.parse().ok()?,
+                    sender: sender.parse().ok()?,
+                    target: target.parse().ok()?,
+                }
+            }
+            ["arp-seen", number, seen] => {
+                PeerMessage::ArpSeen { number: number.parse().ok()?, seen: seen.parse().ok()? }
+            }
+            ["paused", ms] => PeerMessage::Paused(ms.parse().ok()?),
+            ["died"] => PeerMessage::Died,
+            ["split-brain", group, at_ms] => {
+                PeerMessage::SplitBrain { group: GroupId(group.parse().ok()?), at_ms: at_ms.parse().ok()? }
+            }
+            ["cleanup", group] => PeerMessage::Cleanup(Some(GroupId(group.parse().ok()?))),
+            ["cleanup"] => PeerMessage::Cleanup(None),
+            _ => PeerMessage::Newest(text.parse().ok()?),
+        })
+    }
+}
+
+/// Sends messages to the hands processes of the peers.
+#[derive(Debug, Clone)]
+pub struct PeerSender {
+    pub nodes: Vec<NodeName>,
+    pub to_heart: UnboundedSender<ToHeart>,
+}
+
+impl PeerSender {
+    /// Creates a sender for all configured peers.
+    pub fn of(core: &ClusterSettings, to_heart: UnboundedSender<ToHeart>) -> PeerSender {
+        PeerSender { nodes: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(), to_heart }
+    }
+
+    /// Sends a message to every peer. Does nothing once the heart process has exited.
+    pub fn send(&self, aside: &PeerMessage) {
+        for to in &self.nodes {
+            let _ = self.to_heart.send(ToHeart::Lines { to: to.clone(), body: aside.body() });
+        }
+    }
+
+    /// Sends a message to every peer, and repeats it after a short delay.
+    pub fn send_twice(&self, aside: PeerMessage) {
+        let others = self.clone();
+        tokio::spawn(async move {
+            others.send(&aside);
+            tokio::time::sleep(AGAIN).await;
+            others.send(&aside);
+        });
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn messages_round_trip_and_unknown_ones_are_ignored() {
+    for aside in [
+        PeerMessage::Newest(17),
+        PeerMessage::Notified(vec![1, u32::MAX]),
+        PeerMessage::ArpRequested { number: 3, sender: [192, 0, 2, 2].into(), target: [192, 0, 2, 80].into() },
+        PeerMessage::ArpSeen { number: 3, seen: false },
+        PeerMessage::Paused(1500),
+        PeerMessage::Died,
+        PeerMessage::SplitBrain { group: GroupId(7), at_ms: 1_795_368_774_000 },
+        PeerMessage::Cleanup(None),
+        PeerMessage::Probe(vec![ProbeMessage::Ports {
+            ip: [10, 0, 0, 1].into(),
+            run: u64::MAX,
+            ports: [80, 443].into(),
+        }]),
+        PeerMessage::Cleanup(Some(GroupId(7))),
+    ] {
+        assert_eq!(PeerMessage::of(&aside.body()), Some(aside));
+    }
+    let later = MessageBody::Lines { number: UNASKED, part: 0, parts: 1, text: "a later word".into() };
+    assert_eq!(PeerMessage::of(&later), None);
+}

@@ -1,0 +1,251 @@
+//! The control loop for one requested replica role. It retries the role's verb until that succeeds, then polls `fit`,
+//! and runs `rejoin` whenever a replica is not replicating.
+
+use super::verbs::{ReplicaScript, VerbError};
+use crate::agent::process::ProcessLock;
+use crate::task::Locked;
+use crate::work::TaskReport;
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use systole_core::replica::data::{DetailKind, ReplicaDetail, ReplicaFacts};
+use systole_core::replica::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
+use systole_core::{GroupId, Input};
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::{Finding, FindingKey, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// The polling interval of `fit` while the replicas first connect. `PERIOD` applies after `QUICK_FOR`.
+const QUICK: Duration = Duration::from_millis(200);
+const QUICK_FOR: Duration = Duration::from_secs(3);
+const PERIOD: Duration = Duration::from_secs(1);
+/// The pause after a failed verb doubles up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A rejoin logs its step after this time, and again whenever its duration has doubled.
+const STEP_LOG_FIRST: Duration = Duration::from_secs(5);
+/// A verb becomes a finding after this many consecutive failures. Fewer are normal while the peer starts.
+const FAILURES: u32 = 5;
+
+#[derive(Debug, Clone)]
+pub(super) struct ReplicaLoop {
+    pub(super) group: GroupId,
+    pub(super) key: String,
+    /// The display name of the group.
+    pub(super) label: String,
+    /// The scripts, each with a flag that is true on the primary.
+    pub(super) scripts: Vec<(ReplicaScript, bool)>,
+    pub(super) steer: ReplicaInstruction,
+    pub(super) turn: ProcessLock,
+    /// Notified when a verb fails on the primary.
+    pub(super) verb_failed: Arc<Notify>,
+    /// The diverged data that still exists, as pairs of resource and location.
+    pub(super) aside: Locked<BTreeSet<(String, String)>>,
+    pub(super) reports: UnboundedSender<TaskReport>,
+}
+
+/// The state that the loop carries from one round to the next.
+#[derive(Debug, Default)]
+struct LoopState {
+    /// True once the verb for the requested role has succeeded.
+    switched: bool,
+    /// The last report to heart.
+    sent: Option<ReplicaObservation>,
+    /// The facts of the current round.
+    facts: ReplicaFacts,
+    /// The error of the previous round's verb.
+    last_error: Option<VerbError>,
+}
+
+/// The failure of a verb other than `fit`.
+type VerbFailure<'a> = (&'a ReplicaScript, VerbError);
+
+impl ReplicaLoop {
+    pub(super) async fn follow(self) {
+        let (begun, mut progress, mut failures) = (Instant::now(), LoopState::default(), 0);
+        loop {
+            let (asked, is_first) = (Instant::now(), progress.sent.is_none());
+            let (fit, pause) = match self.round(&mut progress).await {
+                Ok(fit) => {
+                    if std::mem::take(&mut failures) > 0 || is_first {
+                        self.report(TaskReport::Resolved(self.about()));
+                    }
+                    progress.last_error = None;
+                    (fit, if begun.elapsed() < QUICK_FOR { QUICK } else { PERIOD })
+                }
+                Err((script, error)) => {
+                    let why = script.describe(&error);
+                    if self.writes() {
+                        self.verb_failed.notify_waiters();
+                    }
+                    failures += 1;
+                    self.failed(&why, failures);
+                    if script.reports {
+                        progress.facts.details = vec![self.detail_of(&error)];
+                    }
+                    progress.last_error = Some(error);
+                    (Err(why), asked.elapsed() + (QUICK * 2_u32.pow(failures.min(8) - 1)).min(PAUSE_MAX))
+                }
+            };
+            let facts = std::mem::take(&mut progress.facts);
+            self.send(&mut progress, fit, facts);
+            sleep_until(asked + pause).await;
+        }
+    }
+
+    fn writes(&self) -> bool {
+        self.scripts.iter().any(|(_, writes)| *writes)
+    }
+
+    /// The error for the peer. It lacks the script's arguments, which may be secret.
+    fn detail_of(&self, error: &VerbError) -> ReplicaDetail {
+        let kind = if self.writes() { DetailKind::Risk } else { DetailKind::Blocker };
+        ReplicaDetail { kind, text: error.to_string().trim_end_matches('.').to_owned() }
+    }
+
+    fn send(&self, progress: &mut LoopState, fit: Result<SyncState, String>, facts: ReplicaFacts) {
+        let sight =
+            ReplicaObservation { serial: self.steer.serial, writes: self.writes(), fit, facts: Box::new(facts) };
+        if progress.sent.as_ref() != Some(&sight) {
+            progress.sent = Some(sight.clone());
+            self.report(TaskReport::Input(Input::ReplicaObserved { group: self.group, sight }));
+        }
+    }
+
+    /// Runs one round and returns the worst sync state of all scripts. The inner error is from `fit`, the outer from
+    /// any other verb.
+    async fn round(&self, progress: &mut LoopState) -> Result<Result<SyncState, String>, VerbFailure<'_>> {
+        let verb = match self.steer.role {
+            _ if progress.switched => None,
+            ReplicaRole::Standalone => Some("alone"),
+            ReplicaRole::Synchronous => Some("both"),
+            ReplicaRole::Abort => Some("stop"),
+            ReplicaRole::Watch | ReplicaRole::Rejoin { .. } => None,
+        };
+        for (verb, (script, _)) in self.scripts.iter().filter(|(_, writes)| *writes).filter_map(|s| verb.zip(Some(s))) {
+            self.note(LogLevel::Info, format!("Running {}", script.command(verb)));
+            script.switch(verb, &self.turn).await.map_err(|error| (script, error))?;
+        }
+        progress.switched = true;
+        let is_steady =
+            |sight: &ReplicaObservation| sight.fit == Ok(SyncState::InSync) && sight.facts.main_detail().is_none();
+        let known = progress.sent.as_ref().is_some_and(is_steady) && self.scripts.len() == 1;
+        let mut worst = Ok(SyncState::InSync);
+        for (script, writes) in &self.scripts {
+            let (mut fit, mut answer) = script.fit(known, &self.turn).await;
+            // The first replica that reports on its data represents the group when the nodes compare their data.
+            if progress.facts.data == Default::default() {
+                progress.facts.data = answer.facts.data;
+            }
+            if let (ReplicaRole::Rejoin { aside }, false, Err(_) | Ok(SyncState::Unknown)) =
+                (self.steer.role, writes, &fit)
+            {
+                self.rejoin(script, aside, progress).await.map_err(|error| (script, error))?;
+                progress.facts.data = Default::default();
+                (fit, answer) = script.fit(false, &self.turn).await;
+            }
+            if *writes && fit.is_err() {
+                self.verb_failed.notify_waiters();
+            }
+            if let Err(error) = &fit
+                && script.reports
+                && answer.facts.text(DetailKind::Step).or(answer.facts.text(DetailKind::Blocker)).is_none()
+            {
+                progress.facts.details.push(self.detail_of(error));
+            }
+            // The finding is local. As the first note, this also reaches the primary, whose data lack those writes.
+            if let Some(place) = answer.aside.last()
+                && script.reports
+            {
+                let text = format!("writes that the primary lacks were set aside in {place}");
+                progress.facts.details.push(ReplicaDetail { kind: DetailKind::Note, text });
+            }
+            progress.facts.details.append(&mut answer.facts.details);
+            answer.aside.into_iter().for_each(|place| self.set_aside(script, place));
+            worst = worst.max(fit.map_err(|error| script.describe(&error)));
+        }
+        Ok(worst)
+    }
+
+    /// Runs `rejoin`, and reports its current step once a second.
+    async fn rejoin(&self, script: &ReplicaScript, aside: bool, progress: &mut LoopState) -> Result<(), VerbError> {
+        let (sender, step) = watch::channel("rejoining the primary".to_owned());
+        let mut running = std::pin::pin!(script.rejoin(aside, &self.turn, sender));
+        let mut next_log = Instant::now() + STEP_LOG_FIRST;
+        let mut log_pause = STEP_LOG_FIRST;
+        let (result, answer) = loop {
+            if let Ok(outcome) = timeout(PERIOD, &mut running).await {
+                break outcome;
+            }
+            if progress.last_error.is_none() && Instant::now() >= next_log {
+                self.note(LogLevel::Info, format!("{} is still rejoining: {}.", script.word, *step.borrow()));
+                next_log += log_pause;
+                log_pause *= 2;
+            }
+            // Without the error, endless retries would look like progress.
+            let after = progress.last_error.as_ref().map(|error| format!(" (retrying; {error})")).unwrap_or_default();
+            let details = vec![ReplicaDetail { kind: DetailKind::Step, text: step.borrow().clone() + &after }];
+            let fit = progress.last_error.as_ref().map_or(Ok(SyncState::Unknown), |error| Err(script.describe(error)));
+            let facts = ReplicaFacts { data: progress.facts.data, details };
+            self.send(progress, fit, facts);
+        };
+        answer.aside.into_iter().for_each(|place| self.set_aside(script, place));
+        result.inspect(|()| self.note(LogLevel::Info, format!("{} is replicating from the peer.", script.word)))
+    }
+
+    fn about(&self) -> FindingKey {
+        FindingKind::Replica.of(&self.key)
+    }
+
+    fn failed(&self, why: &str, failures: u32) {
+        if failures < FAILURES {
+            return self.note(if failures == 1 { LogLevel::Warn } else { LogLevel::Debug }, format!("{why}; retrying"));
+        }
+        let finding = Finding::new(self.about(), format!("replication of {} is failing: {why}; retrying", self.label));
+        self.report(TaskReport::Found(Finding { group: Some(self.key.clone()), ..finding }));
+    }
+
+    /// Reports diverged data as a finding until an operator deletes it.
+    fn set_aside(&self, script: &ReplicaScript, place: String) {
+        let entry = (script.word.clone(), place);
+        if !self.aside.lock().insert(entry.clone()) {
+            return;
+        }
+        self.report_aside(&script.word);
+        let course = self.clone();
+        tokio::spawn(async move {
+            let (word, place) = &entry;
+            while !place.starts_with('/') || Path::new(place).exists() {
+                sleep(PAUSE_MAX).await;
+            }
+            course.aside.lock().remove(&entry);
+            course.report_aside(word);
+        });
+    }
+
+    fn report_aside(&self, word: &str) {
+        let about = FindingKind::DivergedData.of(word);
+        let all = self.aside.lock();
+        let places: Vec<&str> = all.iter().filter(|(of, _)| of == word).map(|(_, place)| place.as_str()).collect();
+        if places.is_empty() {
+            return self.report(TaskReport::Resolved(about));
+        }
+        let text = format!(
+            "{word} had writes on this node that the peer lacks. They were set aside in {}: recover what you \
+             need, then delete that",
+            places.join(" and ")
+        );
+        self.report(TaskReport::Found(Finding::new(about, text)));
+    }
+
+    fn note(&self, level: LogLevel, text: String) {
+        self.report(TaskReport::Log { level, text });
+    }
+
+    fn report(&self, report: TaskReport) {
+        // The channel closes when the main loop exits.
+        let _ = self.reports.send(report);
+    }
+}

@@ -1,0 +1,136 @@
+//! Parses the output of a replica script: `key: value` lines, and the last line of `fit`.
+
+use systole_core::GroupId;
+use systole_core::replica::data::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
+use systole_core::replica::grant::SyncState;
+use systole_protocol::text::clean;
+
+const TEXT_MAX: usize = 400;
+/// The limit on details of one kind, and on locations of diverged data.
+const LINES_MAX: usize = 8;
+/// The rest of a longer line of progress is dropped.
+const LINE_BYTES: usize = 1024;
+
+/// The output of one verb.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct ScriptAnswer {
+    pub(super) facts: ReplicaFacts,
+    /// The locations where diverged data was set aside.
+    pub(super) aside: Vec<String>,
+    /// All other lines.
+    pub(super) rest: String,
+}
+
+impl ScriptAnswer {
+    /// Parses the output. `reports` is true for protocol 2; otherwise only the key `aside` is recognised.
+    pub(super) fn parse(output: &str, reports: bool) -> ScriptAnswer {
+        let mut answer = ScriptAnswer::default();
+        for line in output.lines() {
+            let pair = line.split_once(':').filter(|(key, _)| reports || *key == "aside");
+            let (key, value) = pair.map_or(("", ""), |(key, value)| (key, value.trim()));
+            match key {
+                "identity" => answer.facts.data.identity = (!value.is_empty()).then(|| GroupId::of_key(value).0),
+                "position" => answer.facts.data.position = position(value),
+                "origin" => answer.facts.data.origin = value == "yes",
+                "follower" => answer.facts.data.follower = value == "yes",
+                "step" => answer.add(DetailKind::Step, value),
+                "blocker" => answer.add(DetailKind::Blocker, value),
+                "risk" => answer.add(DetailKind::Risk, value),
+                "note" => answer.add(DetailKind::Note, value),
+                "aside" if answer.aside.len() < LINES_MAX => answer.aside.push(clean(value, TEXT_MAX)),
+                _ => answer.rest.extend([line, "\n"]),
+            }
+        }
+        answer
+    }
+
+    fn add(&mut self, kind: DetailKind, text: &str) {
+        if self.facts.details.iter().filter(|detail| detail.kind == kind).count() < LINES_MAX {
+            self.facts.details.push(ReplicaDetail { kind, text: clean(text, TEXT_MAX) });
+        }
+    }
+
+    pub(super) fn last_line(&self) -> &str {
+        self.rest.trim_end().lines().next_back().unwrap_or_default()
+    }
+
+    pub(super) fn fit(&self) -> Option<SyncState> {
+        match self.last_line().to_ascii_lowercase().split_ascii_whitespace().collect::<Vec<_>>()[..] {
+            ["complete"] => Some(SyncState::InSync),
+            ["behind", bytes] => bytes.parse().ok().map(SyncState::Behind),
+            ["unknown"] => Some(SyncState::Unknown),
+            _ => None,
+        }
+    }
+}
+
+fn position(value: &str) -> Option<LogPosition> {
+    let (timeline, offset) = value.split_once(' ')?;
+    Some(LogPosition { timeline: timeline.parse().ok()?, offset: offset.trim().parse().ok()? })
+}
+
+/// Finds `step:` lines in output that arrives in pieces.
+#[derive(Debug, Default)]
+pub(super) struct StepReader {
+    line: Vec<u8>,
+}
+
+impl StepReader {
+    /// Returns the last step that these bytes complete.
+    pub(super) fn push(&mut self, bytes: &[u8]) -> Option<String> {
+        let mut step = None;
+        for byte in bytes {
+            if *byte == b'\n' {
+                if let Some(text) = self.line.strip_prefix(b"step:") {
+                    step = Some(clean(String::from_utf8_lossy(text).trim(), TEXT_MAX));
+                }
+                self.line.clear();
+            } else if self.line.len() < LINE_BYTES {
+                self.line.push(*byte);
+            }
+        }
+        step
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_three_answers_are_a_fit() {
+        let read = |said| ScriptAnswer::parse(said, false).fit();
+        assert_eq!(read("warning\r\nComplete\r\n\n"), Some(SyncState::InSync));
+        assert_eq!((read(" behind  17"), read("unknown\n")), (Some(SyncState::Behind(17)), Some(SyncState::Unknown)));
+        for said in ["", "not complete", "incomplete", "behind", "behind -1", "behind 1 MB", "complete\nerror"] {
+            assert_eq!(read(said), None, "{said}");
+        }
+    }
+
+    #[test]
+    fn facts_count_only_with_protocol_2() {
+        let output = "identity: 7\nposition: 3 900\nrisk: a: \x1b\naside: /srv\nlater: x\nunknown\n";
+        let (new, old) = (ScriptAnswer::parse(output, true), ScriptAnswer::parse(output, false));
+        assert_eq!(new.facts.data.position, Some(LogPosition { timeline: 3, offset: 900 }));
+        assert_eq!(new.facts.text(DetailKind::Risk), Some("a: \\u{1b}"));
+        assert_eq!(new.rest, "later: x\nunknown\n");
+        assert!(old.facts.is_empty());
+        assert_eq!(old.aside, ["/srv"]);
+    }
+
+    #[test]
+    fn a_flood_of_notes_does_not_hide_a_blocker() {
+        let facts = ScriptAnswer::parse(&("note: n\n".repeat(1000) + "blocker: b\n"), true).facts;
+        assert_eq!((facts.details.len(), facts.text(DetailKind::Blocker)), (LINES_MAX + 1, Some("b")));
+    }
+
+    #[test]
+    fn steps_are_found_wherever_the_output_is_cut() {
+        let output = b"step: one\nnoise\nstep: two\nstep: unfinished";
+        for size in 1..=output.len() {
+            let mut reader = StepReader::default();
+            let steps: Vec<_> = output.chunks(size).filter_map(|piece| reader.push(piece)).collect();
+            assert_eq!(steps.last().map(String::as_str), Some("two"));
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Calls the verbs that a replica script has in addition to `start`, `stop` and `status`.
+
+use super::output::{ScriptAnswer, StepReader};
+use crate::agent::capture::OutputCapture;
+use crate::agent::environment::ScriptEnvironment;
+use crate::agent::process::{CallError, OutputTap, ProcessLock, ProgramCall, describe_exit};
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::time::Duration;
+use systole_config::{Configuration, LinkConfig, ResourceGroup};
+use systole_core::replica::grant::SyncState;
+use systole_protocol::text::clean;
+use tokio::sync::watch;
+
+/// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.
+const WITHIN: Duration = Duration::from_secs(30);
+/// The timeout of `rejoin`. The initial sync of a large disk takes days.
+const REJOIN_WITHIN: Duration = Duration::from_secs(30 * 86_400);
+
+/// Why a verb has no result.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum VerbError {
+    #[error("{verb} failed with {}{said}", describe_exit(*status))]
+    Exit { verb: &'static str, status: ExitStatus, said: String },
+    #[error("{verb} failed: {error}")]
+    Call { verb: &'static str, error: CallError },
+    #[error("the replica script's action `fit` printed `{0}`; expected `complete`, `behind BYTES` or `unknown`")]
+    Unclear(String),
+}
+
+/// The result of a verb, and its output. A verb that fails can still report facts.
+pub(super) type VerbOutcome<T> = (Result<T, VerbError>, ScriptAnswer);
+
+/// One replica script with its arguments.
+#[derive(Debug, Clone)]
+pub struct ReplicaScript {
+    /// The resource as written in haresources.
+    pub word: String,
+    /// True if the group uses protocol 2.
+    pub(super) reports: bool,
+    pub path: PathBuf,
+    arguments: Vec<String>,
+    environment: ScriptEnvironment,
+}
+
+impl ReplicaScript {
+    /// Returns the replica scripts of a group.
+    pub fn of<'a>(
+        group: &'a ResourceGroup,
+        configuration: &'a Configuration,
+    ) -> impl Iterator<Item = ReplicaScript> + 'a {
+        group.resources.iter().filter_map(move |resource| {
+            // Scripts run in `/`, and `--config-dir` may be relative.
+            let path = resource
+                .replica_script
+                .as_ref()
+                .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.clone()))?;
+            let core = &configuration.core;
+            let peer = core.nodes.iter().find(|node| **node != core.me)?.as_str();
+            let unicast = configuration.links.iter().filter_map(|medium| match medium {
+                LinkConfig::Ucast { host, .. } | LinkConfig::Ucast6 { host, .. } => Some(host.as_str()),
+                _ => None,
+            });
+            let hosts = unicast.chain([peer]).collect::<Vec<_>>().join(" ");
+            let more = [("HA_PEER", peer), ("HA_PEER_HOSTS", &hosts), ("HA_HOME", group.home.as_str())];
+            let environment =
+                ScriptEnvironment::new(configuration).with(more.map(|(name, value)| (name.into(), value.into())));
+            let settings = core.groups.iter().find(|settings| settings.id == group.id);
+            let reports = settings.and_then(|settings| settings.replica).is_some_and(|copy| copy.reports);
+            Some(ReplicaScript {
+                word: resource.word.clone(),
+                reports,
+                path,
+                arguments: resource.arguments.clone(),
+                environment,
+            })
+        })
+    }
+
+    /// Returns the command line, for the log.
+    pub fn command(&self, verb: &str) -> String {
+        [&[self.path.display().to_string()], &self.arguments[..], &[verb.to_owned()]].concat().join(" ")
+    }
+
+    /// Prepares the call of a verb. `more` is an extra environment variable.
+    pub fn call(&self, verb: &str, more: Option<(&str, &str)>, deadline: Duration) -> ProgramCall {
+        let arguments = self.arguments.iter().map(Into::into).chain([verb.into()]).collect();
+        let environment = self.environment.with(more.map(|(name, value)| (name.into(), value.into()))).pairs().to_vec();
+        ProgramCall { program: self.path.clone(), arguments, environment, deadline }
+    }
+
+    /// The error as a sentence that names the script.
+    pub(super) fn describe(&self, error: &VerbError) -> String {
+        format!("{}: {}", self.word, clean(error.to_string().trim_end_matches('.'), 600))
+    }
+
+    async fn run(
+        &self,
+        verb: &'static str,
+        more: Option<(&str, &str)>,
+        deadline: Duration,
+        turn: &ProcessLock,
+        tap: Option<OutputTap>,
+    ) -> VerbOutcome<()> {
+        let finished = match self.call(verb, more, deadline).run_tapped(turn, tap).await {
+            Ok(finished) => finished,
+            Err(error) => return (Err(VerbError::Call { verb, error }), ScriptAnswer::default()),
+        };
+        let answer = ScriptAnswer::parse(&finished.output.text(), self.reports);
+        if finished.status.success() {
+            return (Ok(()), answer);
+        }
+        let mut message = OutputCapture::default();
+        message.push(answer.rest.as_bytes());
+        (Err(VerbError::Exit { verb, status: finished.status, said: message.error_suffix() }), answer)
+    }
+
+    pub(super) async fn switch(&self, verb: &'static str, turn: &ProcessLock) -> Result<(), VerbError> {
+        self.run(verb, None, WITHIN, turn, None).await.0
+    }
+
+    /// Queries the sync state. If `known`, the last result was `complete` and the script may block until that changes.
+    pub(super) async fn fit(&self, known: bool, turn: &ProcessLock) -> VerbOutcome<SyncState> {
+        let (result, answer) = self.run("fit", known.then_some(("HA_FIT", "complete")), WITHIN, turn, None).await;
+        let unclear = || VerbError::Unclear(clean(answer.last_line(), 100));
+        (result.and_then(|()| answer.fit().ok_or_else(unclear)), answer)
+    }
+
+    /// Sends each step that the script prints to `steps`.
+    pub(super) async fn rejoin(
+        &self,
+        aside: bool,
+        turn: &ProcessLock,
+        steps: watch::Sender<String>,
+    ) -> VerbOutcome<()> {
+        let mut reader = StepReader::default();
+        let tap = move |bytes: &[u8]| {
+            if let Some(step) = reader.push(bytes) {
+                steps.send_replace(step);
+            }
+        };
+        self.run("rejoin", aside.then_some(("HA_ASIDE", "yes")), REJOIN_WITHIN, turn, Some(Box::new(tap))).await
+    }
+}

@@ -1,0 +1,214 @@
+//! A witness store in an S3 bucket. `If-None-Match: *` makes creation atomic.
+
+mod keys;
+mod signature;
+
+pub use keys::credentials;
+
+use super::resolver::Resolver;
+use super::{KEPT, RowListing, StoreError, StoreOperation, is_digits};
+use crate::curl::{Curl, HttpResponse, option};
+use signature::{SignedTarget, Signer};
+use std::path::{Path, PathBuf};
+use systole_protocol::text::clean;
+use systole_sys::wait::wall_ms;
+use tokio::task::JoinHandle;
+
+/// The file in the configuration directory with the access key and the secret key.
+pub const KEYS: &str = "witness.s3";
+/// The limit on response size. It fits a full listing page of a thousand names.
+const ANSWERS_MAX: u64 = 1 << 20;
+/// The timeout of one request, in seconds. A slow request is better repeated on a new connection, and with the pause between two
+/// checks a silent store shows within 30 s.
+const REQUEST_TIMEOUT: &str = "4";
+
+/// An S3 client for one bucket and prefix.
+#[derive(Debug)]
+pub struct BucketStore {
+    curl: Curl,
+    server: String,
+    resolver: Resolver,
+    bucket: String,
+    prefix: String,
+    region: String,
+    keys: PathBuf,
+    /// True once the store has refused to overwrite an object. This is tested only once, because requests are billed.
+    is_conditional: bool,
+    /// The removal of old names. It runs in the background, so that it takes no time from a lease.
+    cleanup: Option<JoinHandle<()>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum BucketRequest<'a> {
+    Create { name: &'a str, inside: &'a str },
+    Read(&'a str),
+    Remove(&'a str),
+    List,
+}
+
+impl BucketStore {
+    pub(super) fn new(server: &str, bucket: &str, prefix: &str, region: Option<&str>, directory: &Path) -> BucketStore {
+        BucketStore {
+            curl: Curl::new(std::env::vars_os()),
+            server: server.to_owned(),
+            resolver: Resolver::new(server),
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_owned(),
+            region: region.unwrap_or_else(|| region_of(server)).to_owned(),
+            keys: directory.join(KEYS),
+            is_conditional: false,
+            cleanup: None,
+        }
+    }
+
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+        self.resolver.refresh();
+        let row = verb.prefix();
+        let (mut names, created, read_back) = match verb {
+            StoreOperation::Look { name, word, .. } => (self.list_names(name, word).await?, false, None),
+            StoreOperation::Create { name, word, text, .. } => {
+                let (name, inside) = (format!("{row}{name}"), format!("{word} {text}\n"));
+                let requests = [
+                    BucketRequest::Create { name: &name, inside: &inside },
+                    BucketRequest::List,
+                    BucketRequest::Read(&name),
+                ];
+                let [claimed, list, read] = self.send(requests).await?;
+                let created = is_created(claimed)?;
+                (self.names(&body(list)?)?, created, body(read).ok().map(|inside| (name, inside)))
+            }
+        };
+        let mark = names.iter().find_map(|name| name.strip_prefix("mark.")).unwrap_or_default().to_owned();
+        names.retain(|name| name.strip_prefix(&row).is_some_and(is_digits));
+        let newest = names.last().cloned().unwrap_or_default();
+        let inside = match read_back {
+            Some((name, inside)) if name == newest => inside,
+            _ if newest.is_empty() => String::new(),
+            _ => self.send([BucketRequest::Read(&newest)]).await.and_then(|[read]| body(read))?,
+        };
+        names.truncate(names.len().saturating_sub(KEPT).min(KEPT));
+        self.remove_in_background(&names)?;
+        let newest = newest.strip_prefix(&row).unwrap_or_default().to_owned();
+        Ok(RowListing { mark, newest, inside, created })
+    }
+
+    /// Lists all names, after creating the store's mark if there is none.
+    async fn list_names(&mut self, trial: &str, word: &str) -> Result<Vec<String>, StoreError> {
+        if !self.is_conditional {
+            let name = &format!("try.{trial}");
+            let claim = BucketRequest::Create { name, inside: "" };
+            let [first, second, removed] = self.send([claim, claim, BucketRequest::Remove(name)]).await?;
+            is_created(first)?;
+            if is_created(second)? {
+                return Err(StoreError::NotAtomic);
+            }
+            body(removed)?;
+            self.is_conditional = true;
+        }
+        let [list] = self.send([BucketRequest::List]).await?;
+        let names = self.names(&body(list)?)?;
+        if names.iter().any(|name| name.starts_with("mark.")) {
+            return Ok(names);
+        }
+        // List again: the peer may have created a mark concurrently, and the first one in the listing wins.
+        let [marked, list] = self
+            .send([BucketRequest::Create { name: &format!("mark.{word}"), inside: "" }, BucketRequest::List])
+            .await?;
+        is_created(marked)?;
+        self.names(&body(list)?)
+    }
+
+    /// The names of a listing, sorted.
+    fn names(&self, list: &str) -> Result<Vec<String>, StoreError> {
+        if tags(list, "IsTruncated").next() != Some("false") {
+            return Err("the bucket listing is incomplete: use a prefix that contains no other objects"
+                .to_owned()
+                .into());
+        }
+        let mut names: Vec<String> =
+            tags(list, "Key").filter_map(|key| Some(key.strip_prefix(&self.prefix)?.into())).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Sends the requests in order, with one curl process.
+    async fn send<const N: usize>(&self, requests: [BucketRequest<'_>; N]) -> Result<[HttpResponse; N], StoreError> {
+        let signer = self.signer()?;
+        let options = requests.map(|request| self.options(request, &signer));
+        Ok(self.curl.requests(&options, ANSWERS_MAX).await.map_err(|error| error.to_string())?)
+    }
+
+    /// Deletes old entries. One that is skipped appears in the next listing again.
+    fn remove_in_background(&mut self, names: &[String]) -> Result<(), StoreError> {
+        if !names.is_empty() && self.cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
+            let (signer, curl) = (self.signer()?, self.curl.clone());
+            let options: Vec<String> =
+                names.iter().map(|name| self.options(BucketRequest::Remove(name), &signer)).collect();
+            self.cleanup = Some(tokio::spawn(async move { drop(curl.requests::<0>(&options, 0).await) }));
+        }
+        Ok(())
+    }
+
+    /// Reads the keys each time, as `witness setup` may have replaced them.
+    fn signer(&self) -> Result<Signer, StoreError> {
+        let unusable = |why: String| StoreError::Credentials(format!("{}{why}", self.keys.display()));
+        let text = std::fs::read(&self.keys).map_err(|error| unusable(format!(": {error}")))?;
+        let keys =
+            credentials(&text).ok_or_else(|| unusable(" must contain an access key and a secret key".to_owned()))?;
+        Ok(Signer::new(&keys, &self.region, wall_ms() / 1000))
+    }
+
+    fn options(&self, request: BucketRequest<'_>, signer: &Signer) -> String {
+        let object = |name| (format!("/{}/{}{name}", self.bucket, self.prefix), String::new());
+        let (method, (path, query), body) = match request {
+            BucketRequest::Create { name, inside } => ("PUT", object(name), Some(inside)),
+            BucketRequest::Read(name) => ("GET", object(name), None),
+            BucketRequest::Remove(name) => ("DELETE", object(name), None),
+            BucketRequest::List => {
+                let query = format!("delimiter=%2F&list-type=2&prefix={}", self.prefix.replace('/', "%2F"));
+                ("GET", (format!("/{}", self.bucket), query), None)
+            }
+        };
+        let host = self.server.split_once("://").map_or(&*self.server, |(_, host)| host);
+        let mut headers =
+            signer.headers(&SignedTarget { method, host, path: &path, query: &query }, body.unwrap_or_default());
+        let url = format!("{}{path}{}{query}", self.server, if query.is_empty() { "" } else { "?" });
+        let mut options = option("url", &url) + &option("request", method) + &option("max-time", REQUEST_TIMEOUT);
+        if let Some(body) = body {
+            headers.extend(["If-None-Match: *", "Content-Type: text/plain"].map(str::to_owned));
+            options += &option("data-raw", body);
+        }
+        options.extend(headers.iter().map(|header| option("header", header)));
+        options + &self.resolver.option()
+    }
+}
+
+/// False if the name is taken, or is being taken at this moment.
+fn is_created(response: HttpResponse) -> Result<bool, StoreError> {
+    if matches!(response.status, 409 | 412) { Ok(false) } else { body(response).map(|_| true) }
+}
+
+fn body(response: HttpResponse) -> Result<String, StoreError> {
+    let said: Vec<&str> = ["Code", "Message"].iter().filter_map(|name| tags(&response.body, name).next()).collect();
+    match response.status {
+        200..300 => Ok(response.body),
+        403 if matches!(said.first(), Some(&("InvalidAccessKeyId" | "SignatureDoesNotMatch"))) => Err(
+            StoreError::Credentials(format!("the object store returned HTTP 403 ({})", clean(&said.join(": "), 200))),
+        ),
+        status if said.is_empty() => Err(format!("the object store returned HTTP {status}").into()),
+        status => Err(format!("the object store returned HTTP {status} ({})", said.join(": ")).into()),
+    }
+}
+
+fn tags<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    xml.split('<').filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
+}
+
+/// Guesses the region from the host name. It follows `s3.` at Amazon, Backblaze, Scaleway and OVH, and comes first at
+/// Hetzner. Most other stores accept any region.
+pub(super) fn region_of(server: &str) -> &str {
+    match server.split(['/', '.', ':']).skip(3).collect::<Vec<_>>()[..] {
+        ["s3", region, _, _, ..] | [region, "your-objectstorage", "com"] => region,
+        _ => "us-east-1",
+    }
+}

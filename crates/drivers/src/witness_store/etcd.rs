@@ -1,0 +1,291 @@
+//! A witness store in etcd, through its JSON gateway. Each verb is one transaction, which also reads the result back.
+//! It uses neither watches nor etcd leases.
+
+use super::resolver::Resolver;
+use super::{KEPT, RowListing, StoreError, StoreOperation, digits};
+use crate::curl::{Curl, CurlError, HttpResponse, option};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use systole_protocol::text::clean;
+
+/// The file in the configuration directory with `USER:PASSWORD`. Without it no login is attempted.
+pub const PASSWORD: &str = "witness.etcd";
+/// The request timeout in each round through the members. A member blocks requests while it has no leader, and short
+/// timeouts find the new leader several seconds sooner.
+const TRIES: [Duration; 3] = [Duration::from_millis(400), Duration::from_millis(800), Duration::from_millis(1600)];
+/// The extra time allowed for checking a password.
+const LOGIN: Duration = Duration::from_secs(2);
+const ANSWER_MAX: u64 = 64 * 1024;
+const COMMON_NAME: &str = "with authentication enabled, the HTTP gateway of etcd accepts only a client certificate without a common name (CN)";
+/// Status codes of gRPC, which the gateway passes on.
+const INVALID_ARGUMENT: u64 = 3;
+const PERMISSION_DENIED: u64 = 7;
+const RESOURCE_EXHAUSTED: u64 = 8;
+const FAILED_PRECONDITION: u64 = 9;
+const UNAUTHENTICATED: u64 = 16;
+
+/// A client for one etcd cluster and key prefix.
+#[derive(Debug)]
+pub struct EtcdStore {
+    place: systole_config::EtcdConfig,
+    password: PathBuf,
+    resolvers: Vec<Resolver>,
+    /// The member that is tried first: the last one that answered.
+    member: usize,
+    token: Option<String>,
+    /// The id of the etcd cluster. A member that was reinstalled by itself has another one.
+    cluster_id: Option<Value>,
+    /// True once etcd has refused to overwrite a key. This is tested once, because the gateway ignores comparisons that
+    /// it does not understand.
+    is_conditional: bool,
+}
+
+/// An error response from etcd.
+struct EtcdRefusal {
+    code: u64,
+    message: String,
+}
+
+impl EtcdStore {
+    /// Creates a client. `directory` contains the credentials file.
+    pub fn new(place: &systole_config::EtcdConfig, directory: &Path) -> EtcdStore {
+        let resolvers =
+            place.members.iter().map(|member| Resolver::new(&format!("{}://{member}", place.scheme))).collect();
+        EtcdStore {
+            place: place.clone(),
+            resolvers,
+            password: directory.join(PASSWORD),
+            member: 0,
+            token: None,
+            cluster_id: None,
+            is_conditional: false,
+        }
+    }
+
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+        self.resolvers.iter().for_each(Resolver::refresh);
+        let row = verb.prefix();
+        let newest = json!({"request_range": {
+            "key": self.key(&format!("{row}0")), "range_end": self.key(&format!("{row}:")),
+            "sort_target": "KEY", "sort_order": "DESCEND", "limit": 1,
+        }});
+        let reads = [json!({"request_range": {"key": self.key("mark")}}), newest];
+        let answer = match verb {
+            StoreOperation::Look { name, word, .. } => {
+                self.try_twice(name).await?;
+                // A full etcd refuses any transaction that contains a write, even one that is not executed.
+                self.create("mark", word, None, &reads).await?
+            }
+            StoreOperation::Create { name, word, text, .. } => {
+                let oldest_kept = name.parse::<u64>().ok().and_then(|number| (number + 1).checked_sub(KEPT as u64));
+                let cleanup = oldest_kept.map(|kept| {
+                    let (key, end) = (self.key(&format!("{row}0")), self.key(&format!("{row}{}", digits(kept))));
+                    json!({"request_delete_range": {"key": key, "range_end": end}})
+                });
+                self.create(&format!("{row}{name}"), &format!("{word} {text}"), cleanup, &reads).await?
+            }
+        };
+        let Some([.., mark, newest]) = answer["responses"].as_array().map(Vec::as_slice) else {
+            return Err("unexpected response from etcd; version 3.4 or later is required".to_owned().into());
+        };
+        let (name, inside) = (field(newest, "key"), field(newest, "value"));
+        // An attempt that timed out may have created the key, which makes the retry fail.
+        let is_ours = matches!(verb, StoreOperation::Create { word, .. } if inside.starts_with(word));
+        Ok(RowListing {
+            mark: field(mark, "value"),
+            newest: name.rsplit(['/', '.']).next().unwrap_or_default().to_owned(),
+            inside,
+            created: answer["succeeded"] == true || is_ours,
+        })
+    }
+
+    /// For each member, whether it has failed two health checks in a row. `None` if a certificate cannot be read.
+    pub async fn members_down(&self) -> Option<Vec<bool>> {
+        let ((curl, common), mut down) = (self.client().ok()?, Vec::new());
+        for member in &self.place.members {
+            let options =
+                option("url", &format!("{}://{member}/health", self.place.scheme)) + "max-time = 2\n" + &common;
+            let is_good = |response: Result<HttpResponse, CurlError>| response.is_ok_and(|it| it.status == 200);
+            down.push(
+                !is_good(curl.request(&options, ANSWER_MAX).await)
+                    && !is_good(curl.request(&options, ANSWER_MAX).await),
+            );
+        }
+        Some(down)
+    }
+
+    async fn try_twice(&mut self, name: &str) -> Result<(), StoreError> {
+        if self.is_conditional {
+            return Ok(());
+        }
+        let name = format!("try.{name}");
+        self.create(&name, "", None, &[]).await?;
+        let second = self.create(&name, "", None, &[]).await?;
+        self.transact(&json!({"success": [{"request_delete_range": {"key": self.key(&name)}}]})).await?;
+        self.is_conditional = second["succeeded"] != true;
+        if self.is_conditional { Ok(()) } else { Err(StoreError::NotAtomic) }
+    }
+
+    /// Creates a key unless it exists. `cleanup` follows a creation, and `reads` follow in any case.
+    async fn create(
+        &mut self,
+        name: &str,
+        value: &str,
+        cleanup: Option<Value>,
+        reads: &[Value],
+    ) -> Result<Value, StoreError> {
+        let put = json!({"request_put": {"key": self.key(name), "value": STANDARD.encode(value)}});
+        let success: Vec<&Value> = [&put].into_iter().chain(&cleanup).chain(reads).collect();
+        let is_absent = json!({"key": self.key(name), "target": "CREATE", "result": "EQUAL", "create_revision": 0});
+        self.transact(&json!({"compare": [is_absent], "success": success, "failure": reads})).await
+    }
+
+    fn key(&self, name: &str) -> String {
+        STANDARD.encode(format!("/{}/{name}", self.place.prefix))
+    }
+
+    /// Runs a transaction, logging in if necessary. The token is cached, because a login is too slow for a lease
+    /// renewal.
+    async fn transact(&mut self, transaction: &Value) -> Result<Value, StoreError> {
+        let refusal = match self.call("kv/txn", transaction, Duration::ZERO).await? {
+            Ok(answer) => return Ok(answer),
+            Err(refusal) => refusal,
+        };
+        // etcd reports "invalid argument" for a missing token, and for one issued before its users changed. After
+        // "permission denied", the credentials file may name a different user by now.
+        if ![UNAUTHENTICATED, INVALID_ARGUMENT, PERMISSION_DENIED].contains(&refusal.code) {
+            return Err(self.explain(&refusal));
+        }
+        self.log_in(&refusal).await?;
+        self.call("kv/txn", transaction, Duration::ZERO).await?.map_err(|refusal| self.explain(&refusal))
+    }
+
+    fn explain(&self, EtcdRefusal { code, message }: &EtcdRefusal) -> StoreError {
+        let refuses = format!("etcd refused the request ({})", clean(message, 150));
+        match *code {
+            PERMISSION_DENIED => StoreError::Credentials(format!(
+                "{refuses}; the etcd user needs read and write permission on /{}/",
+                self.place.prefix
+            )),
+            RESOURCE_EXHAUSTED => {
+                format!("{refuses}; if etcd is full, run: etcdctl compact, defrag, and alarm disarm").into()
+            }
+            _ => refuses.into(),
+        }
+    }
+
+    async fn log_in(&mut self, refusal: &EtcdRefusal) -> Result<(), StoreError> {
+        self.token = None;
+        let file = self.password.display().to_string();
+        let unusable =
+            |why: String| StoreError::Credentials(format!("etcd requires a login ({}), but {why}", refusal.message));
+        let text =
+            std::fs::read(&self.password).map_err(|error| unusable(format!("{file} cannot be read: {error}")))?;
+        let (name, password) =
+            credentials(&text).ok_or_else(|| unusable(format!("{file} does not contain USER:PASSWORD")))?;
+        match self.call("auth/authenticate", &json!({"name": name, "password": password}), LOGIN).await? {
+            Ok(answer) => self.token = answer["token"].as_str().map(str::to_owned),
+            // Authentication has been switched off.
+            Err(EtcdRefusal { code: FAILED_PRECONDITION, .. }) => {}
+            Err(EtcdRefusal { message, .. }) => {
+                return Err(StoreError::Credentials(format!("etcd refused the login ({message})")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries the members in turn. A request that is repeated may have been carried out already, which reading it back shows.
+    async fn call(
+        &mut self,
+        path: &str,
+        body: &Value,
+        longer: Duration,
+    ) -> Result<Result<Value, EtcdRefusal>, StoreError> {
+        let (curl, common) = self.client()?;
+        // Only a success keeps the token. An etcd that was restored from a snapshot does not refuse a later token: it never answers.
+        let token = self.token.take();
+        let (mut why, mut strays) = (String::new(), 0);
+        for limit in TRIES
+            .iter()
+            .flat_map(|limit| std::iter::repeat_n(*limit + longer, self.place.members.len()))
+            .collect::<Vec<_>>()
+        {
+            let member = self.place.members.get(self.member).map_or("", String::as_str);
+            let options = option("url", &format!("{}://{member}/v3/{path}", self.place.scheme))
+                + &option("data-raw", &body.to_string())
+                + &format!("max-time = {}\n{common}", limit.as_secs_f32());
+            why = match curl.request(&options, ANSWER_MAX).await {
+                Ok(response) => {
+                    let answer: Value = serde_json::from_str(&response.body).unwrap_or_default();
+                    let message = answer["message"].as_str().unwrap_or(response.body.trim()).to_owned();
+                    match (response.status, answer["code"].as_u64()) {
+                        (200, _)
+                            if self.cluster_id.as_ref().is_some_and(|id| *id != answer["header"]["cluster_id"]) =>
+                        {
+                            strays += 1;
+                            format!("{member} belongs to a different etcd cluster than before")
+                        }
+                        (200, _) => {
+                            (self.token, self.cluster_id) = (token, answer["header"].get("cluster_id").cloned());
+                            return Ok(Ok(answer));
+                        }
+                        // The gateway gives no code for this.
+                        (400, None) if message.starts_with("CommonName") => return Err(COMMON_NAME.to_owned().into()),
+                        (400..500, Some(code)) => return Ok(Err(EtcdRefusal { code, message })),
+                        (status, _) => format!("{member} returned HTTP {status} ({message})"),
+                    }
+                }
+                Err(error) => format!("{member}: {error}{}", self.tls_hint(&error)),
+            };
+            self.member = (self.member + 1) % self.place.members.len().max(1);
+        }
+        // Most members have another id after a restore of the whole cluster.
+        self.cluster_id.take_if(|_| 2 * strays > TRIES.len() * self.place.members.len());
+        Err(format!("no etcd member works; last error: {why}").into())
+    }
+
+    fn tls_hint(&self, error: &CurlError) -> &'static str {
+        match error.code {
+            Some(60 | 77) => "; specify the CA certificate with cacert=",
+            Some(58) => "; cert= and key= must be a matching pair in PEM, without a passphrase",
+            // With TLS 1.3 the refusal of a client arrives after the handshake, at any step of the request.
+            Some(16 | 35 | 52 | 55 | 56 | 92) if self.place.scheme == "https" => {
+                "; if etcd requires a client certificate, specify a valid one with cert= and key="
+            }
+            _ => "",
+        }
+    }
+
+    /// A curl with the certificates, and the options that all requests share. The files are read each time, as they get renewed.
+    fn client(&self) -> Result<(Curl, String), StoreError> {
+        let (mut curl, mut options) = (Curl::new(std::env::vars_os()), String::new());
+        for (name, file) in [("cacert", &self.place.cacert), ("cert", &self.place.cert), ("key", &self.place.key)] {
+            let Some(file) = file else { continue };
+            let passed = std::fs::read(file).and_then(|content| curl.pass_file(&content));
+            options += &option(name, &passed.map_err(|error| format!("{}: {error}", file.display()))?);
+        }
+        options.extend(self.token.iter().map(|token| option("header", &format!("Authorization: {token}"))));
+        options.extend(self.resolvers.iter().map(Resolver::option));
+        Ok((curl, options))
+    }
+}
+
+/// The key or the value of the first entry in the response to a range request; empty if there is none.
+fn field(response: &Value, name: &str) -> String {
+    let encoded = response["response_range"]["kvs"][0][name].as_str().unwrap_or_default();
+    String::from_utf8_lossy(&STANDARD.decode(encoded).unwrap_or_default()).into_owned()
+}
+
+/// The user and the password: `USER:PASSWORD`, as etcdctl takes them, or each on a line of its own.
+pub fn credentials(text: &[u8]) -> Option<(String, String)> {
+    let text = systole_config::plain_text(text)?;
+    let (user, password) = match text.lines().filter(|line| !line.trim().is_empty()).collect::<Vec<_>>()[..] {
+        [both] => both.split_once(':')?,
+        [user, password] => (user, password),
+        _ => return None,
+    };
+    Some((user.trim().to_owned(), password.to_owned()))
+        .filter(|(user, password)| !user.is_empty() && !password.is_empty())
+}

@@ -1,0 +1,318 @@
+//! A witness directory accessed through a shell, locally or over SSH. A hung mount then blocks only that shell. The
+//! shell is kept between requests, because a login is too slow for a lease renewal.
+
+use super::{ALONE, KEPT, RowListing, StoreError, StoreOperation, digits, is_digits};
+use crate::agent::environment::PATH;
+use crate::lines;
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+use systole_protocol::text::clean;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{Child, ChildStdout, Command};
+use tokio::time::{Instant, sleep_until};
+
+/// The minimum interval between starts of the shell.
+const PAUSE: Duration = Duration::from_secs(1);
+/// A script of an earlier version is started again this often, to notice that `witness setup` has replaced it.
+const RENEW_OLD: Duration = Duration::from_secs(60);
+/// The hint for an account that closes the connection instead of running the script.
+pub const NEEDS_SHELL: &str = "the account needs a shell and a writable home directory; if it allows only SFTP, mount it with sshfs and use `dir:`";
+const LINE_MAX: usize = 4096;
+/// The line with which the script says that it runs. A login may print anything before it.
+const READY: &str = "ready";
+/// The prefix of the line before `READY`, which names the directory. Earlier versions do not print it.
+const DIRECTORY: &str = "systole-directory ";
+
+/// Returns the server script, in plain POSIX shell so that it runs on routers. It avoids `'` and `!`, so that any login
+/// shell passes it on, and `"`, which Dropbear cannot read in a forced command. Whatever its input, it touches only
+/// twelve-digit names in the directory and expands no patterns in data. Each response consists of any errors, `= MARK
+/// NEWEST INSIDE`, and a full stop.
+///
+/// A refused creation is followed by a write, because only that makes sshfs forget its cached listing. A write grant is synced
+/// before it is answered; the `sync` of BusyBox may take no arguments.
+fn script(path: &str, make: bool) -> String {
+    let make = if make { format!("mkdir -p {path} && ") } else { String::new() };
+    format!(
+        "exec 2>&1; export LC_ALL=C; d=[0-9][0-9][0-9]; d=$d$d$d$d; echo {DIRECTORY}{path}; echo {READY}; \
+         while read -r verb n word text; do case $n.$word in $d.$d) ({make}cd {path} || exit; set -f; \
+         row=; case $verb in right.$d) row=$verb.; verb=create;; esac; \
+         case $verb in create) n=$row$n; \
+         if e=$(mkdir $n 2>&1); then echo $word $text >$n/by; \
+         elif test -d $n; then mkdir try.$word 2>/dev/null && rmdir try.$word; else echo $e; fi; \
+         case $text in *{ALONE}) sync $n/by $n . 2>/dev/null || sync;; esac;; \
+         *) rm -rf try.$n; mkdir try.$n || exit; mkdir try.$n 2>/dev/null && echo twice; echo $word >try.$n/by; rm -rf try.$n; \
+         set +f; set -- mark.$d; test -d $1 || mkdir mark.$word;; esac; \
+         set +f; set -- mark.$d; mark=$1; set -- $row$d; set -f; while test $# -gt {KEPT}; do rm -rf $1 2>/dev/null; shift; done; \
+         shift $(($# - 1)); text=; test -r $1/by && read -r text <$1/by; echo = $mark ${{1#$row}} $text);; esac; echo .; done"
+    )
+}
+
+/// The parameters of an SSH login.
+#[derive(Debug, Clone)]
+pub struct Ssh {
+    pub login: String,
+    pub port: Option<u16>,
+    pub key: PathBuf,
+    pub hosts: PathBuf,
+}
+
+impl Ssh {
+    /// Creates the parameters. `directory` contains the key and the known hosts.
+    pub fn new(login: &str, port: Option<u16>, directory: &Path) -> Ssh {
+        let directory = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+        Ssh {
+            login: login.to_owned(),
+            port,
+            key: directory.join("witness.key"),
+            hosts: directory.join("witness.hosts"),
+        }
+    }
+
+    /// Returns the remote command, which is also the forced command of the key.
+    pub fn command(path: &str) -> String {
+        format!("sh -c '{}'", script(path, true))
+    }
+
+    /// The error for the last line that ssh, or the login, has printed before the connection ended.
+    fn explain(&self, last_line: &str) -> StoreError {
+        let host = self.login.rsplit('@').next().unwrap_or_default();
+        let host = self.port.map_or_else(|| host.to_owned(), |port| format!("'[{host}]:{port}'"));
+        if last_line.contains("Permission denied (") {
+            StoreError::Credentials(clean(last_line.trim_end_matches('.'), 200))
+        } else if last_line.starts_with("Host key verification failed") {
+            let hosts = self.hosts.display();
+            format!(
+                "the SSH host key does not match the one in {hosts}. If that is expected, run: ssh-keygen -f \
+                 {hosts} -R {host}, then: systole witness setup"
+            )
+            .into()
+        } else {
+            last_line.to_owned().into()
+        }
+    }
+
+    /// Returns the arguments of `ssh` that precede the command.
+    pub fn arguments(&self, options: &[&str]) -> Vec<String> {
+        let hosts = format!("UserKnownHostsFile=\"{}\"", self.hosts.display());
+        let options = options.iter().copied().chain([hosts.as_str(), "ConnectTimeout=5"]);
+        let port = self.port.map(|port| format!("-p{port}"));
+        options.map(|option| format!("-o{option}")).chain(port).chain(["-T".into(), self.login.clone()]).collect()
+    }
+}
+
+/// A witness directory and the shell that accesses it.
+#[derive(Debug)]
+pub struct ShellStore {
+    ssh: Option<Ssh>,
+    path: String,
+    /// The shell, while it waits for a request.
+    idle: Option<ShellProcess>,
+    /// The shell, while a response is outstanding.
+    busy: Option<ShellProcess>,
+    next_start: Instant,
+    /// When the script that runs was started, if it is one of an earlier version.
+    old_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct ShellProcess {
+    child: Child,
+    output: BufReader<ChildStdout>,
+}
+
+impl ShellStore {
+    /// Uses a local directory. It is never created, because a missing mount would put it on the local disk.
+    pub(super) fn local(path: &str) -> ShellStore {
+        ShellStore {
+            ssh: None,
+            path: path.to_owned(),
+            idle: None,
+            busy: None,
+            next_start: Instant::now(),
+            old_since: None,
+        }
+    }
+
+    pub(super) fn over(ssh: Ssh, path: &str) -> ShellStore {
+        ShellStore { ssh: Some(ssh), ..ShellStore::local(path) }
+    }
+
+    pub(super) fn has_old_script(&self) -> bool {
+        self.old_since.is_some()
+    }
+
+    /// Executes an operation. If the future is dropped, the next request kills the shell and waits for all its
+    /// processes to exit.
+    pub(super) async fn execute(&mut self, verb: &StoreOperation) -> Result<RowListing, StoreError> {
+        match verb {
+            StoreOperation::Look { row, name, word } => {
+                self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
+                let top = self.put(&format!("look {name} {word}\n")).await?;
+                // The script lists a row only after a creation, so create entry 0, which counts as empty.
+                let Some(row) = row else { return Ok(top) };
+                self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
+            }
+            StoreOperation::Create { row, name, word, text } => {
+                let verb = row.as_ref().map_or_else(|| "create".to_owned(), |row| format!("right.{row}"));
+                let listing = self.put(&format!("{verb} {name} {word} {text}\n")).await?;
+                Ok(RowListing { created: listing.words().first() == Some(&word.as_str()), ..listing })
+            }
+        }
+    }
+
+    async fn put(&mut self, question: &str) -> Result<RowListing, StoreError> {
+        if let Some(hung) = &mut self.busy {
+            hung.kill();
+            let _ = tokio::io::copy(&mut hung.output, &mut tokio::io::sink()).await;
+            self.busy = None;
+        }
+        // A server that was restarted meanwhile has closed the connection.
+        let idle = self.idle.take().and_then(|mut idle| matches!(idle.child.try_wait(), Ok(None)).then_some(idle));
+        let process = match idle {
+            Some(idle) => self.busy.insert(idle),
+            None => self.log_in().await?,
+        };
+        let answer = process.request(question).await?;
+        self.idle = self.busy.take();
+        answer
+    }
+
+    pub(super) async fn try_login(&mut self) -> Result<(), StoreError> {
+        self.log_in().await.map(drop)
+    }
+
+    async fn log_in(&mut self) -> Result<&mut ShellProcess, StoreError> {
+        sleep_until(self.next_start).await;
+        self.next_start = Instant::now() + PAUSE;
+        let started = self.start()?;
+        let (process, mut before) = (self.busy.insert(started), String::new());
+        loop {
+            match (process.line().await, &self.ssh) {
+                (Ok(line), _) if line == READY => break,
+                (Ok(line), _) => before = line,
+                (Err(ShellExit::Silently), Some(_)) if !before.is_empty() => {
+                    return Err(format!("{before} ({NEEDS_SHELL})").into());
+                }
+                (Err(ShellExit::Silently), Some(_)) => {
+                    return Err(format!("{} ({NEEDS_SHELL})", ShellExit::Silently).into());
+                }
+                (Err(ended), Some(ssh)) => return Err(ssh.explain(&ended.to_string())),
+                (Err(ended), None) => return Err(ended.into()),
+            }
+        }
+        let directory = before.strip_prefix(DIRECTORY);
+        self.old_since = directory.is_none().then(Instant::now);
+        match directory.filter(|directory| *directory != self.path) {
+            Some(other) => Err(StoreError::Credentials(format!(
+                "the SSH key is restricted to the directory {}",
+                clean(other, 200)
+            ))),
+            None => Ok(process),
+        }
+    }
+
+    fn start(&self) -> Result<ShellProcess, StoreError> {
+        let mut command = Command::new(if self.ssh.is_some() { "ssh" } else { "sh" });
+        match &self.ssh {
+            None => command.args(["-c", &script(&self.path, false)]),
+            Some(ssh) if !ssh.key.exists() => {
+                return Err(StoreError::Credentials(format!("{} is missing", ssh.key.display())));
+            }
+            Some(ssh) => {
+                let options = ["BatchMode=yes", "IdentitiesOnly=yes", "StrictHostKeyChecking=yes", "LogLevel=ERROR"];
+                command
+                    .args(["-F", "/dev/null", "-i"])
+                    .arg(&ssh.key)
+                    .args(ssh.arguments(&options))
+                    .arg(Ssh::command(&self.path))
+            }
+        };
+        command.env_clear().env("PATH", PATH).current_dir("/").process_group(0);
+        let spawned = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = spawned.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => "ssh is not installed: install the OpenSSH client".to_owned(),
+            _ => format!("cannot start a shell for the witness directory: {error}"),
+        })?;
+        let output = BufReader::new(
+            child.stdout.take().ok_or_else(|| "cannot read the output of the witness shell".to_owned())?,
+        );
+        Ok(ShellProcess { child, output })
+    }
+}
+
+/// The shell or ssh has exited.
+#[derive(Debug, thiserror::Error)]
+enum ShellExit {
+    #[error("the connection was closed")]
+    Silently,
+    /// Contains the last line of standard error.
+    #[error("{0}")]
+    Saying(String),
+}
+
+impl From<ShellExit> for StoreError {
+    fn from(ended: ShellExit) -> StoreError {
+        ended.to_string().into()
+    }
+}
+
+impl ShellProcess {
+    /// Sends one request. The outer error is from the process, the inner one from the store.
+    async fn request(&mut self, question: &str) -> Result<Result<RowListing, StoreError>, ShellExit> {
+        if let Some(input) = &mut self.child.stdin {
+            // If the process has exited, its error output explains why.
+            let _ = input.write_all(question.as_bytes()).await;
+        }
+        let mut first: Option<String> = None;
+        loop {
+            match self.line().await? {
+                end if end == "." => return Ok(listing(&first.unwrap_or_default())),
+                line => first = first.or(Some(line)),
+            }
+        }
+    }
+
+    async fn line(&mut self) -> Result<String, ShellExit> {
+        let line = lines::next(&mut self.output, &mut Vec::new(), LINE_MAX).await;
+        if let Some(line) = line.map_err(|error| ShellExit::Saying(error.to_string()))? {
+            return Ok(String::from_utf8_lossy(&line).trim_end().to_owned());
+        }
+        let mut said = String::new();
+        if let Some(errors) = self.child.stderr.take() {
+            let _ = errors.take(LINE_MAX as u64).read_to_string(&mut said).await;
+        }
+        Err(said.lines().next_back().map_or(ShellExit::Silently, |line| ShellExit::Saying(line.to_owned())))
+    }
+
+    /// Kills the whole process group, because it is a child of the shell that hangs.
+    fn kill(&self) {
+        let pid = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
+        let _ = pid.map(|pid| kill_process_group(pid, Signal::KILL));
+    }
+}
+
+impl Drop for ShellProcess {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
+
+/// Reads the first line of an answer.
+fn listing(line: &str) -> Result<RowListing, StoreError> {
+    let found = match line.strip_prefix("= ") {
+        Some(found) => found,
+        None if line == "twice" => return Err(StoreError::NotAtomic),
+        None => {
+            let hint = if line.contains("cd: ") { "; is it mounted?" } else { "" };
+            return Err(format!("{}{hint}", line.trim_start_matches("sh: ").trim_start_matches("1: ")).into());
+        }
+    };
+    let mut words = found.splitn(3, ' ');
+    // The shell prints a pattern literally if it matches nothing.
+    let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
+    let (mark, newest) = (name("mark.").unwrap_or_default(), name("").unwrap_or_default());
+    Ok(RowListing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
+}

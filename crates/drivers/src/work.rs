@@ -1,0 +1,67 @@
+//! The interface between the main loop and the executor. It is a trait so that tests can script the executor.
+
+use std::time::Duration;
+use systole_core::{Event, GroupCondition, GroupId, Input};
+use systole_protocol::bridge::{GroupRequest, LogLevel};
+use systole_protocol::decision::DecisionStage;
+use systole_protocol::{Finding, FindingDetail, FindingKey};
+
+/// A message from a background task to the main loop.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TaskReport {
+    /// An input that is passed to the core unchanged.
+    Input(Input),
+    /// The interfaces of a group's addresses. See `ToHeart::Placed`.
+    Placed {
+        group: GroupId,
+        interfaces: Vec<String>,
+        lacks: Option<String>,
+    },
+    /// The node's own addresses on this interface have changed.
+    Readdressed(String),
+    /// A job has reached a stage, or a service has passed its first health check.
+    Reached {
+        group: GroupId,
+        stage: DecisionStage,
+    },
+    /// A line for the log.
+    Log {
+        level: LogLevel,
+        text: String,
+    },
+    /// An event for the log and the history that the hands process observed itself.
+    Event(Event),
+    /// A finding, which stays open until `Resolved` is sent with the same key.
+    Found(Finding),
+    Resolved(FindingKey),
+    /// Replaces the list of findings from one monitor. The monitor does its own logging.
+    Listed(FindingSource, Vec<FindingDetail>),
+}
+
+/// A monitor that reports its findings as a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FindingSource {
+    AddressConflicts,
+    Fixed,
+    Routes,
+    /// The state of a resource, identified by its group and position.
+    Service((GroupId, usize)),
+    /// The running start or stop of a resource.
+    Job((GroupId, usize)),
+    /// The pending health check of a resource.
+    HealthCheck((GroupId, usize)),
+}
+
+/// Runs the resources of this node.
+pub trait GroupExecutor {
+    /// Starts executing a request. The results of jobs and ARP probes arrive as reports.
+    fn carry_out(&mut self, errand: GroupRequest);
+    /// Keeps these groups running for `span` even if the heart process exits. An empty list means all groups.
+    fn spare(&mut self, groups: &[GroupId], span: Duration);
+    /// Returns how much longer any group is kept running without a heart process.
+    fn spares_for(&self) -> Option<Duration>;
+    /// Determines the current state of every group. Cancel safe.
+    fn inspect_all(&mut self) -> impl Future<Output = Vec<(GroupId, GroupCondition)>>;
+    /// Cancels all jobs and stops every group that is not spared. Returns true if they are verified to be stopped.
+    fn release_everything(&mut self) -> impl Future<Output = bool>;
+}

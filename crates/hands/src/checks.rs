@@ -1,0 +1,7 @@
+//! Background checks of this node and its peers, which report problems as findings.
+
+pub(crate) mod clocks;
+pub(crate) mod config_changes;
+pub(crate) mod host_names;
+pub(crate) mod split_brain;
+pub mod witness_host;

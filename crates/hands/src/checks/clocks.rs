@@ -1,0 +1,74 @@
+//! Detects clock skew between nodes. Failover does not depend on the wall clock, but the sessions, certificates and
+//! timers of a service do.
+
+use crate::control::compare::PeerExchange;
+use std::sync::Arc;
+use std::time::Duration;
+use systole_core::NodeName;
+use systole_drivers::work::TaskReport;
+use systole_protocol::time::span;
+use systole_protocol::{Finding, FindingKind};
+use systole_sys::wait::wall_ms;
+use tokio::sync::mpsc::UnboundedSender;
+
+const MINUTE_MS: u64 = 60_000;
+/// The delay after start-up, when NTP needs a moment, and after a finding, so that a fix shows soon.
+const SOON: Duration = Duration::from_secs(60);
+const LATER: Duration = Duration::from_secs(300);
+
+/// Compares the clocks periodically. Heartbeat and earlier versions do not respond, and cause no finding.
+pub async fn watch(comparing: Arc<PeerExchange>, reports: UnboundedSender<TaskReport>) {
+    let mut pause = SOON;
+    loop {
+        tokio::time::sleep(std::mem::replace(&mut pause, LATER)).await;
+        for node in comparing.others() {
+            let asked = wall_ms();
+            let Some(theirs) = comparing.clock(node).await else { continue };
+            let Some(report) = judge(node, asked, theirs, wall_ms()) else { continue };
+            if matches!(report, TaskReport::Found(_)) {
+                pause = SOON;
+            }
+            let _ = reports.send(report);
+        }
+    }
+}
+
+/// Evaluates a peer's time. A correct clock reads between our request and its response, however long either node
+/// stalled.
+fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<TaskReport> {
+    let (off, way) = (theirs.saturating_sub(answered), "ahead of").max((asked.saturating_sub(theirs), "behind"));
+    let about = FindingKind::Clock.of(node);
+    match off.saturating_add(MINUTE_MS / 2) / MINUTE_MS {
+        0..4 => Some(TaskReport::Resolved(about)),
+        // Kerberos usually tolerates five minutes. The hysteresis keeps a clock near that limit from flapping.
+        4 => None,
+        minutes => {
+            let text = format!(
+                "the clock of {node} is {} {way} ours, so services would see a time jump on failover. Run on \
+                 both nodes: timedatectl set-ntp true",
+                span(minutes * MINUTE_MS)
+            );
+            Some(TaskReport::Found(Finding::new(about, text)))
+        }
+    }
+}
+
+#[cfg(test)]
+#[test]
+#[allow(clippy::unwrap_used)]
+fn an_hour_is_told_and_a_slow_answer_is_not() {
+    let (beta, now, hour) = (NodeName::new("beta").unwrap(), 1_795_368_774_000, 60 * MINUTE_MS);
+    for (theirs, answered, expected) in [
+        (now + hour, now + 5, "the clock of beta is 1 h ahead of ours"),
+        (now - hour, now + 5, "the clock of beta is 1 h behind ours"),
+        (u64::MAX, now, "ahead of ours"),
+        (now + 4 * MINUTE_MS, now, "None"),
+        (now + hour, now + 2 * hour, "resolved"),
+    ] {
+        let said = match judge(&beta, now, theirs, answered) {
+            Some(TaskReport::Resolved(_)) => "resolved".to_owned(),
+            other => format!("{other:?}"),
+        };
+        assert!(said.contains(expected), "{said}");
+    }
+}

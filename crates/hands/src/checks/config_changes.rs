@@ -1,0 +1,95 @@
+//! Reports configuration changes that were saved but not reloaded, and errors in them. They would otherwise show only
+//! at the next start, which may be unattended.
+
+use std::time::{Duration, SystemTime};
+use systole_config::{ConfigSources, FileDifference, FileKind, SourceFile, edited, read_authkeys};
+use systole_drivers::tick;
+use systole_drivers::work::TaskReport;
+use systole_host::config_files;
+use systole_host::paths::Paths;
+use systole_host::state::accepted;
+use systole_protocol::bridge::StartupMessage;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
+
+/// The interval between checks of modification times and sizes, in seconds.
+const EVERY: usize = 2;
+/// Unchanged files are revalidated this often, because a service in haresources may have been uninstalled.
+const AGAIN: Duration = Duration::from_secs(600);
+
+/// The modification time and size of the three files, and of the saved copy of authkeys, which a key reload changes.
+type Stamps = [Option<(SystemTime, u64)>; 4];
+
+/// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
+pub fn begin(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) {
+    if begin.accepted {
+        let (state_dir, run_dir) = (begin.state_dir.clone(), begin.run_dir.clone());
+        let paths = Paths { config_dir: begin.config_dir.clone(), state_dir, run_dir };
+        tokio::spawn(watch(paths, notes.clone()));
+    }
+}
+
+/// Polls the files until the process exits.
+async fn watch(paths: Paths, notes: UnboundedSender<TaskReport>) {
+    let (mut before, mut looked) = (Stamps::default(), None::<(Stamps, Instant)>);
+    loop {
+        let at = paths.clone();
+        // Use a blocking thread, because the disk may be slow.
+        let Ok(now) = tokio::task::spawn_blocking(move || stamps(&at)).await else { return };
+        let due = looked.as_ref().is_none_or(|(seen, when)| *seen != now || when.elapsed() >= AGAIN);
+        // Wait until the files are stable: an editor may still be writing.
+        if due && now == before {
+            let at = paths.clone();
+            let Ok(text) = tokio::task::spawn_blocking(move || find_problem(&at)).await else { return };
+            let _ = notes.send(text.map_or(TaskReport::Resolved(FindingKind::Configuration.into()), |text| {
+                TaskReport::Found(Finding::new(FindingKind::Configuration, text))
+            }));
+            looked = Some((now, Instant::now()));
+        }
+        before = now;
+        for _ in 0..EVERY {
+            tick::next().await;
+        }
+    }
+}
+
+fn stamps(paths: &Paths) -> Stamps {
+    let (directory, kept) = (paths.config(), accepted::directory(&paths.state_dir));
+    let all = ["ha.cf", "haresources", "authkeys"].map(|name| directory.join(name));
+    let [ha_cf, haresources, authkeys] = all;
+    [ha_cf, haresources, authkeys, kept.join("authkeys")].map(|file| {
+        let facts = std::fs::metadata(file).ok()?;
+        Some((facts.modified().ok()?, facts.len()))
+    })
+}
+
+/// Returns the text of the finding, if there is a problem.
+fn find_problem(paths: &Paths) -> Option<String> {
+    match config_files::load(paths).files {
+        Ok(config_files::LoadedConfig { instead: None, sources, .. }) => different(&sources, paths),
+        Ok(config_files::LoadedConfig { instead, .. }) => instead,
+        Err(why) => Some(format!("the daemon on this node would fail to restart: {why}")),
+    }
+}
+
+/// Describes the first change that is not applied yet.
+fn different(sources: &ConfigSources, paths: &Paths) -> Option<String> {
+    let accepted = |name: &str, now: &SourceFile| {
+        accepted::text(&paths.state_dir, name).map(|text| SourceFile { text: text.into(), ..now.clone() })
+    };
+    let one = |kind, name: &str, now: &SourceFile| match edited(kind, &accepted(name, now)?, now)? {
+        // Omit the arguments: they may be secret.
+        FileDifference::Line(number, word) => Some(format!("line {number} of {name} (`{word} ...`) was changed")),
+        FileDifference::Gone(word) => Some(format!("a line of {name} (`{word} ...`) was removed")),
+    };
+    let keys = |now: &SourceFile| {
+        let keys = |file: &SourceFile| read_authkeys(file, rustix::process::geteuid().as_raw()).1;
+        (keys(&accepted("authkeys", now)?) != keys(now)).then(|| "a key in authkeys was changed".to_owned())
+    };
+    let of = |file: &Result<SourceFile, _>, look: &dyn Fn(&SourceFile) -> Option<String>| look(file.as_ref().ok()?);
+    let what = of(&sources.ha_cf, &|now| one(FileKind::HaCf, "ha.cf", now))
+        .or_else(|| of(&sources.haresources, &|now| one(FileKind::Haresources, "haresources", now)))
+        .or_else(|| of(&sources.authkeys, &keys))?;
+    Some(format!("{what}, but the change is not applied yet. Run: systole reload"))
+}

@@ -1,0 +1,159 @@
+//! Tracks past split brains. The nodes' data may differ afterwards, so each stays a finding on both nodes, across
+//! restarts, until `systole cleanup`.
+
+use crate::events::EventFormatter;
+use crate::findings::OpenFindings;
+use crate::persist::writer::StateFileWriter;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use systole_core::{GroupId, NodeName};
+use systole_drivers::peer_messages::{PeerMessage, PeerSender};
+use systole_drivers::work::TaskReport;
+use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
+use systole_protocol::bridge::{LogLevel, StartupMessage};
+use systole_protocol::text::several;
+use systole_protocol::time::LocalTimestamp;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+
+const FILE: &str = "split-brains";
+/// The peer is sent at most this many groups, so that a thousand of them do not flood a link that has just come back.
+const SENT_MAX: usize = 16;
+
+/// The last split brain of one group.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct Incident {
+    peer: NodeName,
+    /// Its end, in milliseconds since 1970.
+    at_ms: u64,
+}
+
+/// The split brains that no operator has acknowledged yet.
+#[derive(Debug)]
+pub struct SplitBrains {
+    me: NodeName,
+    /// The name of each configured group.
+    names: BTreeMap<GroupId, String>,
+    open: BTreeMap<GroupId, Incident>,
+    /// The time of the last incident that a peer has reported. Each report comes twice, and a cleanup may lie between.
+    reported: BTreeMap<GroupId, u64>,
+    store: StateStore<DiskDirectory>,
+    /// Started by the first change, as most nodes never need its thread.
+    file: Option<StateFileWriter>,
+    peers: PeerSender,
+    picture: watch::Sender<OpenFindings>,
+    reports: UnboundedSender<TaskReport>,
+}
+
+impl SplitBrains {
+    /// Loads the stored incidents and publishes their finding.
+    pub fn open(
+        begin: &StartupMessage,
+        peers: PeerSender,
+        picture: watch::Sender<OpenFindings>,
+        reports: UnboundedSender<TaskReport>,
+    ) -> SplitBrains {
+        let (groups, words) = (begin.configuration.core.groups.iter(), EventFormatter::new(&begin.configuration));
+        let names: BTreeMap<_, _> = groups.map(|group| (group.id, words.group(&group.key).to_owned())).collect();
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+        let stored = read(&store).unwrap_or_else(|| {
+            let text = format!(
+                "The file {FILE} in the state directory cannot be read; for past split brains see: systole history"
+            );
+            let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
+            Vec::new()
+        });
+        let open = stored.into_iter().filter(|(group, _)| names.contains_key(group)).collect();
+        let me = begin.configuration.core.me.clone();
+        let this =
+            SplitBrains { me, names, open, reported: BTreeMap::new(), store, file: None, peers, picture, reports };
+        this.publish();
+        this
+    }
+
+    /// This node has seen that `peer` runs the group too. The peer may never see that, if this node is quick to stop.
+    pub fn seen(&mut self, group: GroupId, peer: NodeName, at_ms: u64) {
+        if self.open.len() < SENT_MAX {
+            PeerSender { nodes: vec![peer.clone()], ..self.peers.clone() }
+                .send_twice(PeerMessage::SplitBrain { group, at_ms });
+        }
+        self.open.insert(group, Incident { peer, at_ms });
+        self.save();
+    }
+
+    /// `peer` has seen that this node ran the group too.
+    pub fn reported(&mut self, group: GroupId, peer: NodeName, at_ms: u64) {
+        if self.names.contains_key(&group) && self.reported.insert(group, at_ms) != Some(at_ms) {
+            self.open.insert(group, Incident { peer, at_ms });
+            self.save();
+        }
+    }
+
+    /// `systole cleanup` on this node, for one group or for all. True if it has cleared an incident.
+    pub fn clean_up(&mut self, group: Option<GroupId>) -> bool {
+        let cleared = self.clear(group);
+        if cleared {
+            self.peers.send_twice(PeerMessage::Cleanup(group));
+        }
+        cleared
+    }
+
+    /// Forgets the incident of one group, or all. True if there was one.
+    pub fn clear(&mut self, group: Option<GroupId>) -> bool {
+        let before = self.open.len();
+        self.open.retain(|open, _| group.is_some_and(|group| group != *open));
+        let cleared = self.open.len() < before;
+        if cleared {
+            self.save();
+        }
+        cleared
+    }
+
+    /// Waits until the file is written, at most `within`.
+    pub fn close(&mut self, within: Duration) {
+        if let Some(file) = &mut self.file {
+            file.close(within);
+        }
+    }
+
+    fn save(&mut self) {
+        let lost = "cannot save the record of a split brain";
+        let file = self
+            .file
+            .get_or_insert_with(|| StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone()));
+        let open = Vec::from_iter(self.open.clone());
+        file.save(move || grants::text(&open));
+        self.publish();
+    }
+
+    /// Updates the finding directly, because the event has already been logged and notified.
+    fn publish(&self) {
+        self.picture.send_modify(|picture| match self.finding() {
+            Some(finding) => _ = picture.add(finding),
+            None => _ = picture.remove(&FindingKind::SplitBrain.into()),
+        });
+    }
+
+    fn finding(&self) -> Option<Finding> {
+        let Incident { peer, at_ms } = self.open.values().max_by_key(|incident| incident.at_ms)?;
+        let groups = several(self.open.keys().map(|group| self.names.get(group).map_or("", String::as_str)));
+        let (me, end) = (&self.me, LocalTimestamp::at(*at_ms));
+        let (date, time) = (end.date(), end.time());
+        let text = format!(
+            "a split brain ended on {date} at {time}: {groups} ran on both {me} and {peer}. Compare the data that each has \
+             written, then run: systole cleanup"
+        );
+        Some(Finding::new(FindingKind::SplitBrain, text))
+    }
+}
+
+/// `None` if the file is unreadable or damaged.
+fn read(store: &StateStore<DiskDirectory>) -> Option<Vec<(GroupId, Incident)>> {
+    match store.read(FILE) {
+        FileContent::Absent => Some(Vec::new()),
+        FileContent::Bytes(bytes) => grants::parse(&bytes),
+        FileContent::Unreadable(_) => None,
+    }
+}

@@ -1,0 +1,153 @@
+//! The control socket: JSON lines on a Unix stream in the run directory. A request is `{"ask":..}`, and a response is
+//! `{"age_ms":..,"answer":..}`. This file accepts connections; connection.rs serves them.
+
+pub mod compare;
+mod connection;
+pub mod decisions;
+pub mod drill;
+pub mod keys;
+pub mod socket;
+#[cfg(test)]
+mod tests;
+
+use crate::control::compare::PeerExchange;
+use crate::control::decisions::DecisionLog;
+use crate::control::keys::KeyReloader;
+use crate::control::socket::READERS;
+use crate::findings::OpenFindings;
+use crate::notify::Recipients;
+use crate::readiness::Readiness;
+use crate::web_unit::StatusPageUnit;
+use connection::ConnectionContext;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use systole_core::level::Safeguards;
+use systole_core::{ClusterResponse, NodeName};
+use systole_drivers::fence::FenceHealth;
+use systole_drivers::requests::{CachedStatus, HeartRequest};
+use systole_drivers::work::TaskReport;
+use systole_protocol::ControlReply;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::{Finding, FindingKind};
+use tokio::io::AsyncWriteExt;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::mpsc::{Sender, UnboundedSender};
+use tokio::sync::{Semaphore, watch};
+
+/// The limit on concurrent connections. Further clients get an error.
+const CONNECTIONS: usize = 64;
+/// The delay between attempts to open the socket.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// The state of the hands process that responses draw on.
+#[derive(Debug, Clone)]
+pub struct ControlContext {
+    /// How heartbeats are authenticated.
+    pub proves: Option<Arc<KeyReloader>>,
+    pub found: watch::Receiver<OpenFindings>,
+    pub fences: FenceHealth,
+    pub readiness: Option<Readiness>,
+    /// For `systole diff`.
+    pub comparing: Option<Arc<PeerExchange>>,
+    /// For `systole drill`.
+    pub ways: Option<Recipients>,
+    /// For `systole why`.
+    pub decisions: Option<Arc<DecisionLog>>,
+    /// For the protection level.
+    pub safeguards: Option<Arc<Safeguards>>,
+    /// Maps each name that users may type for a group to its key.
+    pub called: Arc<BTreeMap<String, String>>,
+    /// The configured name of each group, by key.
+    pub names: Arc<BTreeMap<String, String>>,
+    /// The services of each group, by key.
+    pub services: Arc<BTreeMap<String, Vec<String>>>,
+    /// All nodes, for expanding short names.
+    pub nodes: Arc<[NodeName]>,
+    /// The status page, whose token is reloaded together with the keys.
+    pub page: Option<Arc<StatusPageUnit>>,
+}
+
+impl ControlContext {
+    fn empty() -> ControlContext {
+        ControlContext {
+            proves: None,
+            found: watch::Sender::new(OpenFindings::default()).subscribe(),
+            fences: FenceHealth::default(),
+            readiness: None,
+            comparing: None,
+            ways: None,
+            decisions: None,
+            safeguards: None,
+            called: Arc::default(),
+            names: Arc::default(),
+            services: Arc::default(),
+            nodes: Arc::new([]),
+            page: None,
+        }
+    }
+}
+
+/// Returns the path of the control socket.
+pub fn path(run_dir: &Path) -> PathBuf {
+    run_dir.join("control")
+}
+
+/// Serves until dropped. If the socket cannot be opened, reports that and retries while the node keeps running.
+pub async fn serve(
+    run_dir: PathBuf,
+    requests: Sender<HeartRequest>,
+    known: watch::Receiver<CachedStatus>,
+    notes: UnboundedSender<TaskReport>,
+    beside: ControlContext,
+) {
+    let about = FindingKind::ControlSocket;
+    let listener = loop {
+        match socket::bind(&path(&run_dir), READERS).await {
+            Ok(listener) => break listener,
+            Err(error) => {
+                let text = format!("Cannot open the control socket, so `systole status` will not work: {error}");
+                let _ = notes.send(TaskReport::Found(Finding::new(about, text)));
+            }
+        }
+        tokio::time::sleep(AGAIN).await;
+    };
+    let _ = notes.send(TaskReport::Resolved(about.into()));
+    accept(listener, ConnectionContext::new(requests, known).with(beside), notes).await;
+}
+
+async fn accept(listener: UnixListener, desk: ConnectionContext, notes: UnboundedSender<TaskReport>) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => match places.clone().try_acquire_owned() {
+                Ok(place) => {
+                    let desk = desk.clone();
+                    tokio::spawn(async move {
+                        // A connection that fails concerns its client only, who sees it close.
+                        let _ = connection::serve(stream, desk).await;
+                        drop(place);
+                    });
+                }
+                Err(_) => reject(stream).await,
+            },
+            Err(error) => {
+                let text = format!("Cannot accept a connection on the control socket: {error}");
+                let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+                // Out of file descriptors, most likely: do not spin.
+                tokio::time::sleep(Duration::from_millis(200)).await;
+            }
+        }
+    }
+}
+
+async fn reject(mut stream: UnixStream) {
+    let why = format!("the control socket already has {CONNECTIONS} connections; close some and try again");
+    let reply = ControlReply { age_ms: 0, answer: ClusterResponse::Refused { why } };
+    if let Ok(mut line) = serde_json::to_vec(&reply) {
+        line.push(b'\n');
+        // A new socket has buffer space for this line. Otherwise the client just sees the connection close.
+        let _ = tokio::time::timeout(Duration::from_millis(10), stream.write_all(&line)).await;
+    }
+}

@@ -1,0 +1,298 @@
+//! Exchanges the shared configuration lines, the history and the time with the peers' hands processes.
+//!
+//! Texts travel in parts over the heartbeat links, and lost parts are requested again (decisions/0020).
+
+use crate::persist::history::EventHistory;
+use std::collections::hash_map::RandomState;
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::BuildHasher as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use systole_config::{Configuration, common_lines, former_common_lines};
+use systole_core::status::NodeStatus;
+use systole_core::{MessageBody, NodeName, NodeState};
+use systole_host::rate_limit::SlidingWindow;
+use systole_protocol::bridge::ToHeart;
+use systole_protocol::{ConfigComparison, NodeConfigLines as Told, NodeHistory};
+use systole_sys::wait::wall_ms;
+use tokio::sync::broadcast;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::{Instant, timeout};
+
+/// The bytes of text in one part, small enough for the message to fit the MTU of any network.
+const PART: usize = 900;
+/// The most parts in one text. A thousand groups need far fewer.
+const PARTS_MAX: usize = 400;
+/// The wait for a part before it is requested again, and the number of tries.
+const WITHIN: Duration = Duration::from_millis(300);
+const TIMES: usize = 5;
+/// The delay between parts, which limits the load on the heart process.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The rate limit on responses to all peers together, because captured requests could be replayed endlessly.
+const ANSWERS: (usize, Duration) = (800, Duration::from_secs(60));
+/// The first part number of the history. Versions without a history ignore these numbers.
+const HISTORY: u16 = 0x8000;
+/// The part that holds the wall clock, in milliseconds since 1970.
+const CLOCK: u16 = HISTORY - 1;
+/// The number of history snapshots kept for transfers. A request for an evicted one gets the current history.
+const SNAPSHOTS_MAX: usize = 4;
+/// The most answers that wait to be collected.
+const WAITING: usize = 16;
+
+/// Why a peer's configuration or history could not be fetched.
+#[derive(Debug, thiserror::Error)]
+enum FetchError {
+    #[error("{0} does not answer on any network link: it is down, uses a different key, or runs Heartbeat")]
+    NoResponse(NodeName),
+    #[error("the response from {0} changed during the transfer; try again")]
+    Changed(NodeName),
+    #[error("cannot parse the response from {0}; check that both nodes run the same version")]
+    Malformed(NodeName),
+}
+
+/// The lines as version 0.2 reads the same files: see [`systole_core::FormerReading`].
+#[derive(Debug)]
+struct FormerLines {
+    digest: u32,
+    lines: Vec<String>,
+    parts: Vec<String>,
+    /// True if a peer uses this interpretation, and is therefore sent these lines.
+    in_use: AtomicBool,
+}
+
+/// The client and the server side of the exchange.
+#[derive(Debug)]
+pub struct PeerExchange {
+    me: NodeName,
+    others: Vec<NodeName>,
+    lines: Vec<String>,
+    /// The serialised lines, split into parts.
+    parts: Vec<String>,
+    former: Option<FormerLines>,
+    history: Arc<EventHistory>,
+    /// History snapshots by request number, because the history may grow during a transfer.
+    telling: Mutex<VecDeque<(u64, Vec<String>)>>,
+    to_heart: UnboundedSender<ToHeart>,
+    answers: broadcast::Sender<(NodeName, MessageBody)>,
+    answered: Mutex<SlidingWindow>,
+    /// Serialises our own requests.
+    asking: tokio::sync::Mutex<()>,
+}
+
+impl PeerExchange {
+    /// Prepares this node's configuration lines for the exchange.
+    pub fn new(
+        configuration: &Configuration,
+        to_heart: UnboundedSender<ToHeart>,
+        history: Arc<EventHistory>,
+    ) -> PeerExchange {
+        let lines = common_lines(configuration);
+        let core = &configuration.core;
+        let parts_of = |lines: &[String]| {
+            parts(&serde_json::to_string(lines).unwrap_or_default()).unwrap_or_else(parts_of_too_many)
+        };
+        let former = core.former.zip(former_common_lines(configuration));
+        PeerExchange {
+            former: former.map(|(former, lines)| FormerLines {
+                digest: former.digest,
+                parts: parts_of(&lines),
+                lines,
+                in_use: AtomicBool::new(false),
+            }),
+            me: core.me.clone(),
+            others: core.nodes.iter().filter(|node| **node != core.me).cloned().collect(),
+            parts: parts_of(&lines),
+            history,
+            telling: Mutex::default(),
+            lines,
+            to_heart,
+            answers: broadcast::Sender::new(WAITING),
+            answered: Mutex::default(),
+            asking: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Selects the lines that match `digest` for future responses.
+    pub fn answer_by(&self, digest: u32) {
+        self.former.iter().for_each(|former| former.in_use.store(former.digest == digest, Ordering::Relaxed));
+    }
+
+    /// The lines of a peer, with our times in the place of those that version 0.2 derives from the same files.
+    fn as_read_here(&self, theirs: Vec<String>) -> Vec<String> {
+        let pairs = self.former.iter().flat_map(|former| former.lines.iter().zip(&self.lines));
+        let changed: BTreeMap<&String, &String> = pairs.filter(|(former, ours)| former != ours).collect();
+        if !changed.keys().all(|former| theirs.contains(former)) {
+            return theirs;
+        }
+        theirs.iter().map(|line| changed.get(line).copied().unwrap_or(line).clone()).collect()
+    }
+
+    /// Handles a message from a peer, which the heart process has authenticated.
+    pub fn receive(&self, from: NodeName, body: MessageBody) {
+        match body {
+            MessageBody::AskLines { number, part: CLOCK } if self.may_answer() => {
+                self.send(from, MessageBody::Lines { number, part: CLOCK, parts: 1, text: wall_ms().to_string() });
+            }
+            MessageBody::AskLines { number, part } if self.may_answer() => {
+                let former = self.former.as_ref().filter(|former| former.in_use.load(Ordering::Relaxed));
+                let own = former.map_or(&self.parts, |former| &former.parts);
+                let told = part.checked_sub(HISTORY).map_or_else(
+                    || Some((own.len(), own.get(usize::from(part))?.clone())),
+                    |part| self.of_history(number, part),
+                );
+                let Some((Ok(parts), text)) = told.map(|(count, text)| (u16::try_from(count), text)) else { return };
+                self.send(from, MessageBody::Lines { number, part, parts, text });
+            }
+            _ if self.history.receive(&from, &body) => {}
+            // Sending fails if no request is waiting.
+            MessageBody::Lines { .. } => drop(self.answers.send((from, body))),
+            _ => {}
+        }
+    }
+
+    fn of_history(&self, number: u64, part: u16) -> Option<(usize, String)> {
+        let mut telling = self.telling.lock().unwrap_or_else(PoisonError::into_inner);
+        if !telling.iter().any(|(known, _)| *known == number) {
+            telling.truncate(SNAPSHOTS_MAX - 1);
+            telling.push_front((number, parts(&serde_json::to_string(&self.history.recent_entries()).ok()?)?));
+        }
+        let (_, parts) = telling.iter().find(|(known, _)| *known == number)?;
+        Some((parts.len(), parts.get(usize::from(part))?.clone()))
+    }
+
+    fn may_answer(&self) -> bool {
+        self.answered.lock().unwrap_or_else(PoisonError::into_inner).admit(Instant::now(), ANSWERS)
+    }
+
+    fn send(&self, to: NodeName, body: MessageBody) {
+        // The inbox detects a dead heart process.
+        let _ = self.to_heart.send(ToHeart::Lines { to, body });
+    }
+
+    /// Returns the names of the peers.
+    pub fn others(&self) -> &[NodeName] {
+        &self.others
+    }
+
+    /// The wall clock of that node, if it answers.
+    pub async fn clock(&self, node: &NodeName) -> Option<u64> {
+        self.part(node, RandomState::new().hash_one(0_u8), CLOCK).await.ok()?.1.parse().ok()
+    }
+
+    /// Fetches the configuration lines of each peer in turn.
+    pub async fn fetch_configurations(&self) -> ConfigComparison {
+        let _alone = self.asking.lock().await;
+        let mut nodes = BTreeMap::from([(self.me.clone(), Told::Lines(self.lines.clone()))]);
+        for node in &self.others {
+            let told = self.fetch(node, 0).await.and_then(|(text, _)| parse_response(node, &text));
+            let told = told.map_or_else(
+                |why| Told::Unknown { why: why.to_string() },
+                |lines| Told::Lines(self.as_read_here(lines)),
+            );
+            nodes.insert(node.clone(), told);
+        }
+        ConfigComparison { me: self.me.clone(), nodes }
+    }
+
+    /// Fetches the histories of all nodes. Skips peers that cannot respond according to `status`.
+    pub async fn histories(&self, status: &[NodeStatus]) -> BTreeMap<NodeName, NodeHistory> {
+        let _alone = self.asking.lock().await;
+        let mut nodes = BTreeMap::from([(self.me.clone(), NodeHistory::of(self.history.recent_entries(), wall_ms()))]);
+        for node in &self.others {
+            if let Some(why) = status.iter().find(|known| known.name == *node).and_then(cannot_answer) {
+                nodes.insert(node.clone(), NodeHistory::Unknown { why: format!("{node} {why}") });
+                continue;
+            }
+            let told = self.fetch(node, HISTORY).await;
+            let told = match told.and_then(|(text, at_ms)| Ok((parse_response(node, &text)?, at_ms))) {
+                Ok((story, at_ms)) => NodeHistory::of(story, at_ms),
+                Err(_) if self.part(node, RandomState::new().hash_one(0_u8), 0).await.is_ok() => {
+                    NodeHistory::Unknown { why: format!("{node} runs an earlier version, which keeps no history") }
+                }
+                Err(why) => NodeHistory::Unknown { why: why.to_string() },
+            };
+            nodes.insert(node.clone(), told);
+        }
+        nodes
+    }
+
+    /// Fetches the text whose parts start at number `first`. Also returns the local time at which the first part
+    /// arrived.
+    async fn fetch(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
+        // A random number keeps replayed responses from matching.
+        let number = RandomState::new().hash_one(0_u8);
+        let (mut text, mut count, mut at_ms) = (String::new(), 1, 0);
+        let mut part = 0;
+        while part < count {
+            let (parts, piece) = self.part(node, number, first + part).await?;
+            if usize::from(parts) > PARTS_MAX || part > 0 && parts != count {
+                return Err(FetchError::Changed(node.clone()));
+            }
+            if part == 0 {
+                at_ms = wall_ms();
+            }
+            count = parts;
+            text.push_str(&piece);
+            part += 1;
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok((text, at_ms))
+    }
+
+    async fn part(&self, node: &NodeName, number: u64, part: u16) -> Result<(u16, String), FetchError> {
+        let mut answers = self.answers.subscribe();
+        for _ in 0..TIMES {
+            self.send(node.clone(), MessageBody::AskLines { number, part });
+            let answer = timeout(WITHIN, async {
+                loop {
+                    match answers.recv().await {
+                        Ok((from, MessageBody::Lines { number: n, part: p, parts, text }))
+                            if from == *node && n == number && p == part =>
+                        {
+                            return Some((parts, text));
+                        }
+                        Err(broadcast::error::RecvError::Closed) => return None,
+                        Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
+                    }
+                }
+            });
+            if let Ok(Some(found)) = answer.await {
+                return Ok(found);
+            }
+        }
+        Err(FetchError::NoResponse(node.clone()))
+    }
+}
+
+fn cannot_answer(node: &NodeStatus) -> Option<&'static str> {
+    match (node.state, node.systole) {
+        (NodeState::Dead, _) => Some("is dead or unreachable"),
+        (_, None) => Some("has not sent a heartbeat yet"),
+        (_, Some(false)) => Some("runs Heartbeat, which keeps no history"),
+        (_, Some(true)) => None,
+    }
+}
+
+fn parse_response<T: serde::de::DeserializeOwned>(node: &NodeName, text: &str) -> Result<T, FetchError> {
+    serde_json::from_slice(text.as_bytes()).map_err(|_| FetchError::Malformed(node.clone()))
+}
+
+/// Splits a text into parts. Returns `None` if there would be too many.
+fn parts(text: &str) -> Option<Vec<String>> {
+    let mut parts = vec![String::new()];
+    for letter in text.chars() {
+        match parts.last_mut() {
+            Some(last) if last.len() + letter.len_utf8() <= PART => last.push(letter),
+            _ => parts.push(letter.to_string()),
+        }
+    }
+    (parts.len() <= PARTS_MAX).then_some(parts)
+}
+
+fn parts_of_too_many() -> Vec<String> {
+    vec!["[\"(too many lines to send)\"]".to_owned()]
+}
+
+#[cfg(test)]
+mod tests;

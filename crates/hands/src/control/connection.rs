@@ -1,0 +1,247 @@
+//! Serves one connection of the control socket.
+
+use super::ControlContext;
+use std::io;
+use std::time::Duration;
+use systole_core::{ClusterRequest, ClusterResponse};
+use systole_drivers::lines;
+use systole_drivers::requests::{CachedStatus, HeartRequest};
+use systole_protocol::decision::GroupDecisions;
+use systole_protocol::level::{LevelFaults, ProtectionLevel};
+use systole_protocol::time::ms;
+use systole_protocol::{
+    ControlReply, ControlRequest, ControlResponse, HandsRequest, REQUEST_MAX, RequestKind, parse_request, refused,
+    resolve_group,
+};
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::UnixStream;
+use tokio::net::unix::{OwnedWriteHalf, UCred};
+use tokio::sync::mpsc::Sender;
+use tokio::sync::{oneshot, watch};
+
+/// If the heart process does not respond within this time, the cached status is returned.
+const STATUS_WITHIN: Duration = Duration::from_secs(2);
+/// A client that neither sends nor reads for this long is disconnected.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, thiserror::Error)]
+#[error("unknown node {node}; the nodes are {known}")]
+struct UnknownNodeError {
+    node: systole_core::NodeName,
+    known: String,
+}
+
+/// The state that all connections share.
+#[derive(Debug, Clone)]
+pub struct ConnectionContext {
+    requests: Sender<HeartRequest>,
+    known: watch::Receiver<CachedStatus>,
+    timeout: Duration,
+    beside: ControlContext,
+}
+
+impl ConnectionContext {
+    /// Creates a context with the default timeout.
+    pub fn new(requests: Sender<HeartRequest>, known: watch::Receiver<CachedStatus>) -> ConnectionContext {
+        ConnectionContext { requests, known, timeout: CLIENT_TIMEOUT, beside: ControlContext::empty() }
+    }
+
+    /// Sets the context that responses draw on.
+    pub fn with(self, beside: ControlContext) -> ConnectionContext {
+        ConnectionContext { beside, ..self }
+    }
+
+    /// Adds the findings of the hands process to a status, and the protection level if requested.
+    fn complete_status(&self, mut reply: ControlReply, with_level: bool) -> ControlResponse {
+        let ClusterResponse::Status(status) = &mut reply.answer else { return ControlResponse::from_reply(reply) };
+        status.safeguards.extend(self.beside.fences.checks());
+        status.safeguards.extend(self.beside.readiness.iter().flat_map(|readiness| readiness.checks()));
+        let found = self.beside.found.borrow().snapshot();
+        let fences = self.beside.fences.statuses();
+        let safeguards = if with_level { self.beside.safeguards.as_ref() } else { None };
+        let level =
+            safeguards.and_then(|safeguards| ProtectionLevel::of(safeguards, LevelFaults::of(status, &found, &fences)));
+        let protection = self.beside.proves.as_ref().and_then(|proves| proves.protection());
+        let version = Some(systole_protocol::VERSION.to_owned());
+        let services = self.beside.services.as_ref().clone();
+        ControlResponse { protection, services, found, fences, level, version, ..ControlResponse::from_reply(reply) }
+    }
+
+    /// Resolves the group names in a request to keys, and a short node name to the full one.
+    ///
+    /// # Errors
+    /// There is no such node.
+    fn resolve_names(&self, mut ask: ClusterRequest) -> Result<ClusterRequest, UnknownNodeError> {
+        if let ClusterRequest::Move { node, .. } = &mut ask
+            && !self.beside.nodes.is_empty()
+        {
+            let all: Vec<&str> = self.beside.nodes.iter().map(|node| node.as_str()).collect();
+            let known = systole_config::find_node(&self.beside.nodes, node.as_str());
+            *node = known.cloned().ok_or_else(|| UnknownNodeError { node: node.clone(), known: all.join(", ") })?;
+        }
+        let groups = match &mut ask {
+            ClusterRequest::Move { group, .. }
+            | ClusterRequest::Outdate { group }
+            | ClusterRequest::Cleanup { group: Some(group) } => std::slice::from_mut(group),
+            ClusterRequest::Maintain { groups, .. } => groups,
+            _ => &mut [],
+        };
+        let called = &self.beside.called;
+        let keys: Vec<&str> = called.values().map(String::as_str).collect();
+        groups.iter_mut().for_each(|group| *group = resolve_group(group, &keys, called));
+        Ok(ask)
+    }
+
+    /// Sets the client timeout.
+    #[cfg(test)]
+    pub fn with_timeout(self, patience: Duration) -> ConnectionContext {
+        ConnectionContext { timeout: patience, ..self }
+    }
+}
+
+/// Serves one client until it leaves.
+///
+/// # Errors
+/// Fails if the connection breaks or the client times out.
+pub async fn serve(stream: UnixStream, desk: ConnectionContext) -> io::Result<()> {
+    let peer = stream.peer_cred()?;
+    let (reading, mut writing) = stream.into_split();
+    let mut reading = BufReader::new(reading);
+    let mut unfinished = Vec::new();
+    loop {
+        let line = tokio::time::timeout(desk.timeout, lines::next(&mut reading, &mut unfinished, REQUEST_MAX)).await?;
+        let line = match line {
+            Ok(Some(line)) => line,
+            Ok(None) => return Ok(()),
+            Err(error) => {
+                let why = format!("a request must be one line of at most {REQUEST_MAX} bytes: {error}");
+                return write(&mut writing, &ControlResponse::from_reply(refused(why)), &desk).await;
+            }
+        };
+        let told = match parse_request(&line) {
+            Ok(question) => answer(question, &peer, &desk, &writing).await,
+            Err(reply) => Some(ControlResponse::from_reply(reply)),
+        };
+        let Some(told) = told else { return Ok(()) };
+        write(&mut writing, &told, &desk).await?;
+    }
+}
+
+/// Returns whether the client may make changes. The socket's mode also admits read-only users.
+fn may_act(peer: &UCred) -> bool {
+    peer.uid() == 0 || peer.uid() == rustix::process::geteuid().as_raw()
+}
+
+/// Handles one request. Returns `None` if the client disconnects first.
+async fn answer(
+    question: ControlRequest,
+    peer: &UCred,
+    desk: &ConnectionContext,
+    client: &OwnedWriteHalf,
+) -> Option<ControlResponse> {
+    let done = |said: &str| {
+        ControlResponse::from_reply(ControlReply { age_ms: 0, answer: ClusterResponse::Done { said: said.into() } })
+    };
+    let refuse = |why| ControlResponse::from_reply(refused(why));
+    let be_root =
+        |to| refuse(format!("user {} has read-only access; {to}, run the command as root (sudo)", peer.uid()));
+    let beside = &desk.beside;
+    Some(match question.wanted {
+        RequestKind::Ask(ClusterRequest::Status) => {
+            desk.complete_status(reply(ClusterRequest::Status, peer, desk, client).await?, question.level)
+        }
+        RequestKind::Explain(_) => {
+            let told = desk.complete_status(reply(ClusterRequest::Status, peer, desk, client).await?, question.level);
+            let mut decisions = beside.decisions.as_ref().map(|decisions| decisions.all());
+            if !may_act(peer) {
+                decisions.iter_mut().flatten().for_each(GroupDecisions::hide_arguments);
+            }
+            let (called, names) = (beside.called.as_ref().clone(), beside.names.as_ref().clone());
+            ControlResponse { decisions, group_aliases: called, names, ..told }
+        }
+        RequestKind::Want(HandsRequest::History) => {
+            let answer = reply(ClusterRequest::Status, peer, desk, client).await?.answer;
+            let nodes = if let ClusterResponse::Status(status) = answer { status.nodes } else { Vec::new() };
+            ControlResponse { history: Some(beside.comparing.as_ref()?.histories(&nodes).await), ..done("told") }
+        }
+        RequestKind::Want(HandsRequest::Probes) => {
+            ControlResponse { probes: Some(beside.readiness.as_ref()?.probed()), ..done("told") }
+        }
+        // Lines of haresources may hold secrets.
+        RequestKind::Compare(_) if !may_act(peer) => be_root("to compare configurations"),
+        _ if !may_act(peer) => be_root("to make changes"),
+        RequestKind::Compare(_) => ControlResponse {
+            compared: Some(beside.comparing.as_ref()?.fetch_configurations().await),
+            ..done("compared")
+        },
+        RequestKind::Want(HandsRequest::Notices) => {
+            ControlResponse { notified: Some(beside.ways.as_ref()?.test().await), ..done("tried") }
+        }
+        RequestKind::Want(HandsRequest::Keys) => {
+            match (beside.proves.as_ref()?.reload().await, beside.page.as_ref()?.reconcile().await) {
+                (Ok(said), Ok(_)) => done(&said),
+                (Ok(said), Err(why)) => done(&format!("{said}; cannot serve the status page: {why}")),
+                (Err(why), _) => refuse(why.to_string()),
+            }
+        }
+        RequestKind::Ask(ask) => match desk.resolve_names(ask) {
+            Ok(ask) => ControlResponse::from_reply(reply(ask, peer, desk, client).await?),
+            Err(why) => refuse(why.to_string()),
+        },
+    })
+}
+
+/// Forwards a request to the heart process. Returns `None` if the client disconnects first.
+async fn reply(
+    ask: ClusterRequest,
+    peer: &UCred,
+    desk: &ConnectionContext,
+    client: &OwnedWriteHalf,
+) -> Option<ControlReply> {
+    let pid = peer.pid().map_or_else(String::new, |pid| format!(", process {pid}"));
+    let who = format!("user {}{pid}", peer.uid());
+    let status = ask == ClusterRequest::Status;
+    let (sender, answer) = oneshot::channel();
+    if desk.requests.try_send(HeartRequest { ask, who, reply: sender }).is_err() {
+        return Some(refused("too many requests at once; try again".into()));
+    }
+    if status { Some(status_within(answer, desk).await) } else { done(answer, client).await }
+}
+
+async fn status_within(answer: oneshot::Receiver<ClusterResponse>, desk: &ConnectionContext) -> ControlReply {
+    match tokio::time::timeout(STATUS_WITHIN, answer).await {
+        Ok(Ok(answer)) => ControlReply { age_ms: 0, answer },
+        _ => match &*desk.known.borrow() {
+            Some((at, status)) => {
+                let age_ms = ms(at.elapsed());
+                ControlReply { age_ms, answer: ClusterResponse::Status(status.clone()) }
+            }
+            // A non-zero age lets the client distinguish this timeout from a refusal.
+            None => {
+                let why = "the main process of systoled does not answer; see its log".into();
+                ControlReply { age_ms: ms(STATUS_WITHIN), ..refused(why) }
+            }
+        },
+    }
+}
+
+/// Waits for an action to finish, for as long as the client stays connected.
+async fn done(mut answer: oneshot::Receiver<ClusterResponse>, client: &OwnedWriteHalf) -> Option<ControlReply> {
+    loop {
+        match tokio::time::timeout(Duration::from_secs(1), &mut answer).await {
+            Ok(Ok(answer)) => return Some(ControlReply { age_ms: 0, answer }),
+            Ok(Err(_)) => return Some(refused("systoled exited before the request was completed".into())),
+            // A client may close its writing side and still read; only one that closed both is gone.
+            Err(_) if client.ready(tokio::io::Interest::WRITABLE).await.is_ok_and(|r| r.is_write_closed()) => {
+                return None;
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+async fn write(writing: &mut OwnedWriteHalf, told: &ControlResponse, desk: &ConnectionContext) -> io::Result<()> {
+    let mut line = serde_json::to_vec(told)?;
+    line.push(b'\n');
+    tokio::time::timeout(desk.timeout, writing.write_all(&line)).await?
+}

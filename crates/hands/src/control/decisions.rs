@@ -1,0 +1,173 @@
+//! Records the recent decisions about each group for `systole why`: the reason, the evidence, and the time of each
+//! stage from the last heartbeat to the first successful health check.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use systole_core::api::output::GroupChange;
+use systole_core::{Event, GroupDecision, GroupId};
+use systole_host::state;
+use systole_protocol::GroupCounters;
+use systole_protocol::decision::{
+    DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
+};
+use systole_sys::wait::monotonic_ns;
+
+const FILE: &str = "decisions";
+/// The delay before saving, so that groups which move together cause one write.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The records kept per group: enough for the last failover and what preceded it.
+const KEPT: usize = 6;
+/// The limits on refusals and stages per decision. Any excess is dropped.
+const REFUSED: usize = 4;
+const STAGES: usize = 64;
+
+/// The records of all groups.
+#[derive(Debug)]
+pub struct DecisionLog {
+    groups: Mutex<BTreeMap<GroupId, DecisionRecords>>,
+    run_dir: PathBuf,
+    /// True while a write is scheduled.
+    due: AtomicBool,
+}
+
+/// The decisions about one group.
+#[derive(Debug, Default)]
+struct DecisionRecords {
+    records: VecDeque<DecisionRecord>,
+    /// The refusals since the last record.
+    refused: Vec<RefusedAction>,
+    tally: GroupCounters,
+}
+
+impl DecisionLog {
+    /// Loads the records that a previous hands process saved in `run_dir`.
+    pub fn open(run_dir: PathBuf) -> Arc<DecisionLog> {
+        let earlier: Vec<GroupDecisions> = state::load_runtime(&run_dir, FILE).unwrap_or_default();
+        let page = |of: GroupDecisions| {
+            (of.group, DecisionRecords { records: of.records.into(), refused: of.refused, tally: of.tally })
+        };
+        let groups = earlier.into_iter().map(page).collect();
+        Arc::new(DecisionLog { groups: Mutex::new(groups), run_dir, due: AtomicBool::new(false) })
+    }
+
+    /// Schedules a write on a blocking thread.
+    fn schedule_write(self: &Arc<Self>) {
+        if !self.due.swap(true, Ordering::Relaxed) {
+            let this = Arc::clone(self);
+            tokio::spawn(async move {
+                tokio::time::sleep(PAUSE).await;
+                this.due.store(false, Ordering::Relaxed);
+                tokio::task::spawn_blocking(move || this.write());
+            });
+        }
+    }
+
+    /// Saves the records. Errors are ignored, because they only lose the records at the next restart.
+    pub fn write(&self) {
+        let _ = state::save_runtime(&self.run_dir, FILE, &self.all());
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, DecisionRecords>> {
+        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the records of each group, oldest first.
+    pub fn all(&self) -> Vec<GroupDecisions> {
+        let of = |(group, page): (&GroupId, &DecisionRecords)| GroupDecisions {
+            group: *group,
+            records: page.records.iter().cloned().collect(),
+            refused: page.refused.clone(),
+            tally: page.tally.clone(),
+        };
+        self.lock().iter().map(of).collect()
+    }
+
+    /// Records an event, if it concerns a group.
+    pub fn record_event(self: &Arc<Self>, at_ms: u64, event: &Event) {
+        let Event::Group { group, change, why, .. } = event else { return };
+        let mut groups = self.lock();
+        let page = groups.entry(*group).or_default();
+        let begun = match change {
+            GroupChange::Acquiring => Some(DecisionKind::Taken),
+            GroupChange::Restarting => Some(DecisionKind::Restarted),
+            GroupChange::Kept => Some(DecisionKind::Kept),
+            GroupChange::Releasing => Some(DecisionKind::Released),
+            _ => None,
+        };
+        match (begun, change) {
+            (Some(what), _) => page.begin(DecisionRecord::new(what, at_ms, why.clone())),
+            (_, GroupChange::Acquired) => page.end(DecisionOutcome::Done),
+            (_, GroupChange::Released) => {
+                page.reach(DecisionStage::now(StageKind::Released));
+                page.end(DecisionOutcome::Done);
+            }
+            (_, GroupChange::Failed | GroupChange::Blocked) => {
+                page.tally.failures += 1;
+                page.end(DecisionOutcome::Failed { why: why.clone() });
+            }
+            (_, GroupChange::Refused) => page.refuse(RefusedAction { at_ms, why: why.clone() }),
+            _ => return,
+        }
+        drop(groups);
+        self.schedule_write();
+    }
+
+    /// Attaches the evidence to the group's latest decision.
+    pub fn decided(&self, group: GroupId, decision: &GroupDecision) {
+        if let Some(record) = self.lock().get_mut(&group).and_then(|page| page.records.back_mut()) {
+            record.learn(decision);
+        }
+    }
+
+    /// Records a stage that the group's job has reached.
+    pub fn reached(self: &Arc<Self>, group: GroupId, stage: DecisionStage) {
+        let answer = stage.mark == StageKind::Answered;
+        if let Some(page) = self.lock().get_mut(&group) {
+            page.reach(stage);
+        }
+        // Earlier stages are saved when the job ends.
+        if answer {
+            self.schedule_write();
+        }
+    }
+}
+
+impl DecisionRecords {
+    fn begin(&mut self, record: DecisionRecord) {
+        if self.records.len() >= KEPT {
+            self.records.pop_front();
+        }
+        self.records.push_back(DecisionRecord { refused: std::mem::take(&mut self.refused), ..record });
+    }
+
+    fn end(&mut self, outcome: DecisionOutcome) {
+        let Some(record) = self.records.back_mut().filter(|record| record.outcome.is_none()) else { return };
+        if record.what == DecisionKind::Taken && outcome == DecisionOutcome::Done {
+            self.tally.taken(record, monotonic_ns());
+        }
+        record.outcome = Some(outcome);
+    }
+
+    fn refuse(&mut self, refusal: RefusedAction) {
+        if self.refused.len() >= REFUSED {
+            self.refused.remove(0);
+        }
+        self.refused.push(refusal);
+    }
+
+    fn reach(&mut self, stage: DecisionStage) {
+        let Some(record) = self.records.back_mut().filter(|record| record.stages.len() < STAGES) else { return };
+        // Only the first response after a start measures the start-up time.
+        let known = |known: &DecisionStage| known.mark == StageKind::Answered && known.of == stage.of;
+        let late = stage.mark == StageKind::Answered && (!record.is_start() || record.stages.iter().any(known));
+        if !late {
+            record.stages.push(stage);
+        }
+    }
+}

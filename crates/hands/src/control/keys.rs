@@ -1,0 +1,67 @@
+//! Tracks how heartbeats are authenticated, and asks the heart process to reload authkeys. No key crosses the bridge.
+
+use std::sync::Arc;
+use std::time::Duration;
+use systole_config::KeySummary;
+use systole_protocol::bridge::ToHeart;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+
+/// The timeout of a reload, which allows for a slow disk.
+const WITHIN: Duration = Duration::from_secs(10);
+
+/// Why authkeys was not reloaded.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum KeyReloadError {
+    #[error("cannot reload the keys, so the old ones stay in use: {0}")]
+    Failed(String),
+    #[error("the daemon did not reload the keys in time; see its log")]
+    Timeout,
+}
+
+/// The authentication state that the heart process last reported.
+#[derive(Debug)]
+pub struct KeyReloader {
+    to_heart: UnboundedSender<ToHeart>,
+    protection: watch::Sender<Option<KeySummary>>,
+    /// The result of the last reload.
+    read: watch::Sender<Option<Result<(), KeyReloadError>>>,
+}
+
+impl KeyReloader {
+    /// Starts with the protection that was configured at start-up.
+    pub fn new(protection: Option<KeySummary>, to_heart: UnboundedSender<ToHeart>) -> Arc<KeyReloader> {
+        Arc::new(KeyReloader { to_heart, protection: watch::Sender::new(protection), read: watch::Sender::new(None) })
+    }
+
+    /// Returns how heartbeats are currently authenticated.
+    pub fn protection(&self) -> Option<KeySummary> {
+        self.protection.borrow().clone()
+    }
+
+    /// Records the result of a reload.
+    pub fn record_result(&self, read: Result<Option<KeySummary>, String>) {
+        let read = read.map(|protection| drop(self.protection.send_replace(protection)));
+        self.read.send_replace(Some(read.map_err(KeyReloadError::Failed)));
+    }
+
+    /// Reloads the keys, and returns a description of the new protection.
+    ///
+    /// # Errors
+    /// Fails if authkeys is invalid or the reload times out.
+    pub async fn reload(&self) -> Result<String, KeyReloadError> {
+        let mut read = self.read.subscribe();
+        // If the heart process has exited, the wait below times out.
+        let _ = self.to_heart.send(ToHeart::ReadKeys);
+        match tokio::time::timeout(WITHIN, read.changed()).await {
+            Ok(Ok(())) => {
+                if let Some(Err(why)) = &*read.borrow() {
+                    return Err(why.clone());
+                }
+                let proves = self.protection().map(|protection| protection.describe()).unwrap_or_default();
+                Ok(format!("keys reloaded: {proves}"))
+            }
+            _ => Err(KeyReloadError::Timeout),
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Formats events as log lines, and as messages for the history and notifications. See table.rs for the wording.
+
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::slice::from_ref;
+use std::sync::Arc;
+use systole_config::Configuration;
+use systole_core::{Event, NodeName};
+use systole_protocol::Finding;
+use systole_protocol::bridge::LogLevel;
+
+/// The importance of an event for notifications.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Importance {
+    /// Only gives context to other events.
+    Detail,
+    /// Causes a notification.
+    Notable,
+    /// Causes a notification and needs action.
+    Problem,
+}
+
+/// Anything that can appear in the history or a notification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ReportedEvent {
+    Event(Event),
+    /// The heart process of this peer crashed, and its hands process stopped all resources.
+    Died(NodeName),
+    Found(Finding),
+    Resolved(Finding),
+}
+
+impl From<Event> for ReportedEvent {
+    fn from(event: Event) -> ReportedEvent {
+        ReportedEvent::Event(event)
+    }
+}
+
+/// Formats events with the node and group names of the configuration.
+#[derive(Debug, Clone)]
+pub struct EventFormatter {
+    pub me: NodeName,
+    /// The display name of each group, by key.
+    called: BTreeMap<String, String>,
+    /// The haresources line and home node of each group, by key.
+    lines: Arc<BTreeMap<String, (String, NodeName)>>,
+}
+
+/// The log lines and the user message for one event.
+struct EventTexts {
+    log: Vec<(LogLevel, String)>,
+    people: Option<(Importance, String)>,
+}
+
+/// The values that the templates can use besides the fields of their event.
+struct TemplateValues<'a> {
+    me: &'a NodeName,
+    /// The pid of the heart process.
+    pid: u32,
+    /// The groups of the event: `key` for the log, `name` for user messages.
+    key: &'a str,
+    name: &'a str,
+    /// The group's line in haresources, and whether its home is another node.
+    line: &'a str,
+    foreign: bool,
+    /// The reason, if there is one: ` (why)` and `: why`.
+    because: &'a str,
+    cause: &'a str,
+}
+
+impl EventFormatter {
+    /// Collects the names from the configuration.
+    pub fn new(configuration: &Configuration) -> EventFormatter {
+        let called = systole_config::labels(&configuration.groups);
+        let lines =
+            configuration.groups.iter().map(|group| (group.key.clone(), (group.line.clone(), group.home.clone())));
+        EventFormatter { lines: Arc::new(lines.collect()), me: configuration.core.me.clone(), called }
+    }
+
+    /// Returns a group's display name: its name, else its first address, else its key.
+    pub fn group<'a>(&'a self, key: &'a str) -> &'a str {
+        self.called.get(key).map_or(key, String::as_str)
+    }
+
+    /// Returns the message that announces the end of a finding.
+    pub fn resolved(&self, finding: &Finding) -> String {
+        match &finding.group {
+            Some(key) => format!("Resolved: {} ({})", finding.about, self.group(key)),
+            None => format!("Resolved: {}", finding.about),
+        }
+    }
+
+    /// Returns the importance and the user message, or `None` if the event is only logged.
+    pub fn of(&self, fact: &ReportedEvent) -> Option<(Importance, String)> {
+        Some(match fact {
+            // Another node sends the notification.
+            ReportedEvent::Event(event @ Event::Maintenance { elsewhere: true, .. }) => {
+                (Importance::Detail, self.row(event, 0).people?.1)
+            }
+            ReportedEvent::Event(event) => self.row(event, 0).people?,
+            ReportedEvent::Died(node) => {
+                (Importance::Notable, format!("the daemon of {node} died; all its services are stopped"))
+            }
+            ReportedEvent::Found(Finding { remark: true, text, .. }) => (Importance::Detail, text.clone()),
+            ReportedEvent::Found(finding) => (Importance::Problem, finding.text.clone()),
+            ReportedEvent::Resolved(finding) if finding.remark => (Importance::Detail, self.resolved(finding)),
+            ReportedEvent::Resolved(finding) => (Importance::Notable, self.resolved(finding)),
+        })
+    }
+
+    /// Returns the log lines for an event. `pid` is that of the heart process.
+    pub fn log(&self, event: &Event, pid: u32) -> Vec<(LogLevel, String)> {
+        self.row(event, pid).log
+    }
+
+    fn row(&self, event: &Event, pid: u32) -> EventTexts {
+        let (keys, why) = match event {
+            Event::Group { key, why, .. } => (from_ref(key), why.as_str()),
+            Event::Replication { key, .. }
+            | Event::SplitBrain { key, .. }
+            | Event::HeldDown { key, .. }
+            | Event::Suspended { key, .. }
+            | Event::ArpProbe { key, .. } => (from_ref(key), ""),
+            Event::Maintenance { groups, why, .. } => (&groups[..], why.as_str()),
+            Event::ShutdownIncomplete { left } => (&left[..], ""),
+            _ => (&[][..], ""),
+        };
+        let (key, name) = &match event {
+            Event::Standby { hold, .. } => (hold.as_str().to_owned(), String::new()),
+            _ if keys.is_empty() => ("all groups".to_owned(), "all services".to_owned()),
+            _ => (keys.join(", "), keys.iter().map(|key| self.group(key)).collect::<Vec<_>>().join(", ")),
+        };
+        let (line, foreign) = self.lines.get(key).map_or((key, false), |(line, home)| (line, *home != self.me));
+        let (because, cause) =
+            &if why.is_empty() { Default::default() } else { (format!(" ({why})"), format!(": {why}")) };
+        table::row(event, TemplateValues { me: &self.me, pid, key, name, line, foreign, because, cause })
+    }
+}

@@ -1,0 +1,26 @@
+//! Compares the wording of every event with a snapshot. `BLESS=1` rewrites the snapshot; review its diff.
+#![allow(clippy::unwrap_used)]
+
+use super::EventFormatter;
+use std::path::Path;
+use systole_core::Event;
+
+#[test]
+fn log_and_people_get_the_sentences_of_the_snapshot() {
+    let mut begin = crate::tests::begin(Path::new("/nonexistent"));
+    begin.configuration.groups[0].name = Some("shop".into());
+    let words = EventFormatter::new(&begin.configuration);
+    let file = "src/hands/news/snapshots/events.txt";
+    let (expected, mut said) = (std::fs::read_to_string(file).unwrap(), Vec::new());
+    for line in expected.lines().filter(|line| line.starts_with('{')) {
+        let event: Event = serde_json::from_str(line).map_err(|error| format!("{line}: {error}")).unwrap();
+        said.push(line.to_owned());
+        said.extend(words.log(&event, 18).iter().map(|(level, text)| format!("  log {level:?}: {text}")));
+        said.extend(words.of(&event.into()).map(|(weight, text)| format!("  tell {weight:?}: {text}")));
+    }
+    if std::env::var_os("BLESS").is_some() {
+        return std::fs::write(file, said.join("\n") + "\n").unwrap();
+    }
+    said.iter().zip(expected.lines()).for_each(|(said, expected)| assert_eq!(said, expected));
+    assert_eq!(said.len(), expected.lines().count());
+}

@@ -1,0 +1,89 @@
+//! The open findings of this node: the single source for `status`, the status page, metrics and notifications.
+//!
+//! To add a finding, send [`Report::NodeFindings`](systole_drivers::work::Report) where the problem arises, and `Report::Mended` when it
+//! is resolved. The heart process uses `Hands::found`. Both also reach the log and the history. See protocol/src/health.rs for
+//! problems derived from the core's status.
+
+use std::collections::BTreeMap;
+use systole_drivers::work::FindingSource;
+use systole_protocol::ServiceState::{Starting, Stopping};
+use systole_protocol::time::ms;
+use systole_protocol::{Finding, FindingDetail, FindingKey, NodeFindings, ServiceFinding};
+use tokio::time::Instant;
+
+/// A start or stop is reported only once it has taken this long.
+const LONG_MS: u64 = 10_000;
+
+/// The open findings of this node.
+#[derive(Debug, Clone, Default)]
+pub struct OpenFindings {
+    pub found: NodeFindings,
+    /// The list from each monitor, and when it last changed.
+    listed: BTreeMap<FindingSource, (Instant, Vec<FindingDetail>)>,
+}
+
+impl OpenFindings {
+    /// Starts with the findings of the heart process.
+    pub fn of(findings: Vec<Finding>) -> OpenFindings {
+        OpenFindings { found: NodeFindings { findings }, listed: BTreeMap::new() }
+    }
+
+    /// Returns the current findings, with up-to-date durations.
+    pub fn snapshot(&self) -> NodeFindings {
+        let aged = |mut detail, since: &Instant| {
+            if let FindingDetail::Service(ServiceFinding {
+                state: Starting { for_ms, .. } | Stopping { for_ms, .. },
+                ..
+            }) = &mut detail
+            {
+                *for_ms = Some(ms(since.elapsed())).filter(|age| *age >= LONG_MS)?;
+            }
+            Some(Finding::from(detail))
+        };
+        let listed =
+            self.listed.values().flat_map(|(since, all)| all.iter().filter_map(|one| aged(one.clone(), since)));
+        NodeFindings { findings: listed.chain(self.found.findings.iter().cloned()).collect() }
+    }
+
+    /// Replaces the list from one monitor.
+    pub fn list(&mut self, source: FindingSource, all: Vec<FindingDetail>) {
+        if all.is_empty() {
+            self.listed.remove(&source);
+        } else if self.listed.get(&source).is_none_or(|(_, known)| *known != all) {
+            self.listed.insert(source, (Instant::now(), all));
+        }
+    }
+
+    /// Adds or replaces a finding. Returns true if its key is new.
+    pub fn add(&mut self, finding: Finding) -> bool {
+        let all = &mut self.found.findings;
+        match all.iter_mut().find(|known| known.about == finding.about) {
+            Some(known) => {
+                *known = finding;
+                false
+            }
+            None => {
+                all.push(finding);
+                true
+            }
+        }
+    }
+
+    /// Removes and returns the finding with this key.
+    pub fn remove(&mut self, about: &FindingKey) -> Option<Finding> {
+        let at = self.found.findings.iter().position(|known| known.about == *about)?;
+        Some(self.found.findings.remove(at))
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
+    let (mut picture, group) = (OpenFindings::default(), systole_core::GroupId(1));
+    let service = ServiceFinding { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
+    for expected in [None, Some("shop has been starting for 12 s")] {
+        picture.list(FindingSource::Job((group, 0)), vec![FindingDetail::Service(service.clone())]);
+        tokio::time::advance(std::time::Duration::from_secs(6)).await;
+        assert_eq!(picture.snapshot().findings.first().map(|finding| finding.text.as_str()), expected);
+    }
+}

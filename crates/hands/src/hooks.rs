@@ -1,0 +1,212 @@
+//! Runs the user's `rc.d/status` script whenever a peer's state changes, as Heartbeat does. Calls run one at a time in
+//! the background, with a bounded queue and a timeout.
+
+pub mod script;
+#[cfg(test)]
+mod tests;
+
+use script::ScriptVerdict;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+use systole_config::Configuration;
+use systole_core::{Event, NodeName, NodeState};
+use systole_drivers::agent::environment::ScriptEnvironment;
+use systole_drivers::agent::process::{ProcessLock, ProgramCall, describe_exit};
+use systole_drivers::agent::trusted;
+use systole_drivers::work::TaskReport;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
+use tokio::task::JoinHandle;
+
+/// The only Heartbeat message type that runs a script. The others moved resources, which systoled does itself.
+pub const STATUS: &str = "status";
+
+/// The queue length. Further events are dropped with a warning.
+const QUEUE: usize = 64;
+/// A script that takes longer is killed, with all that it started.
+const DEADLINE: Duration = Duration::from_secs(60);
+/// The interval between checks of the script's permissions.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// The time to wait for a killed script to exit.
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A node's state changed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct PeerStateChange {
+    node: NodeName,
+    state: NodeState,
+    /// Our own state at that moment.
+    own: NodeState,
+}
+
+/// The queue of hook calls.
+#[derive(Debug)]
+pub struct Hooks {
+    /// `None` once closed.
+    queue: Option<Sender<PeerStateChange>>,
+    own: NodeState,
+    /// The last state of each peer, so that two events for one change run the script once.
+    known: Vec<(NodeName, NodeState)>,
+    notes: UnboundedSender<TaskReport>,
+    turn: ProcessLock,
+    worker: JoinHandle<()>,
+}
+
+impl Hooks {
+    /// Starts the worker task.
+    pub fn start(configuration: &Configuration, notes: UnboundedSender<TaskReport>) -> Hooks {
+        Hooks::with(configuration, notes, DEADLINE)
+    }
+
+    fn with(configuration: &Configuration, notes: UnboundedSender<TaskReport>, deadline: Duration) -> Hooks {
+        let (queue, changes) = channel(QUEUE);
+        let turn = ProcessLock::default();
+        let runner = HookRunner {
+            directory: configuration.directory.join("rc.d"),
+            environment: ScriptEnvironment::new(configuration),
+            notes: notes.clone(),
+            turn: turn.clone(),
+            deadline,
+            refused: String::new(),
+        };
+        let worker = tokio::spawn(runner.run(changes));
+        Hooks { queue: Some(queue), own: NodeState::Up, known: Vec::new(), notes, turn, worker }
+    }
+
+    /// Queues a call if the event changes a peer's state. Never blocks.
+    pub fn handle_event(&mut self, event: &Event) {
+        let (node, state) = match event {
+            Event::LocalState { state } => {
+                self.own = *state;
+                return;
+            }
+            Event::PeerState { node, state } => (node, *state),
+            Event::PeerDead { node, .. } | Event::PeerLeft { node } => (node, NodeState::Dead),
+            _ => return,
+        };
+        match self.known.iter_mut().find(|(name, _)| name == node) {
+            Some((_, known)) if *known == state => return,
+            Some((_, known)) => *known = state,
+            None => self.known.push((node.clone(), state)),
+        }
+        let Some(queue) = &self.queue else { return };
+        if let Err(TrySendError::Full(lost)) =
+            queue.try_send(PeerStateChange { node: node.clone(), state, own: self.own })
+        {
+            let text = format!(
+                "The script rc.d/{STATUS} is too slow, and is {QUEUE} events behind; dropped the event that {} \
+                 is {}.",
+                lost.node,
+                lost.state.as_str()
+            );
+            let _ = self.notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+        }
+    }
+
+    /// Waits up to `within` for the queued calls, then kills the running script.
+    pub async fn close(&mut self, within: Duration) {
+        self.queue = None;
+        if tokio::time::timeout(within, &mut self.worker).await.is_err() {
+            self.worker.abort();
+            let _ = tokio::time::timeout(KILL_TIMEOUT, self.turn.wait()).await;
+        }
+    }
+}
+
+/// Runs one script after the other.
+struct HookRunner {
+    directory: PathBuf,
+    environment: ScriptEnvironment,
+    notes: UnboundedSender<TaskReport>,
+    turn: ProcessLock,
+    deadline: Duration,
+    /// Why the script was last refused, so that the reason is logged only once.
+    refused: String,
+}
+
+impl HookRunner {
+    async fn run(mut self, mut changes: Receiver<PeerStateChange>) {
+        let directory = self.directory.clone();
+        let unused = tokio::task::spawn_blocking(move || script::unused(&directory)).await;
+        for name in unused.unwrap_or_default() {
+            let text = format!("{} is not run: {}", self.directory.join(&name).display(), script::why_unused(&name));
+            self.note(LogLevel::Info, text);
+        }
+        loop {
+            self.check_permissions().await;
+            match tokio::time::timeout(CHECK_INTERVAL, changes.recv()).await {
+                Ok(Some(change)) => self.run_script(&change).await,
+                Ok(None) => return,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Checks in advance that the script is safe to run as root.
+    async fn check_permissions(&self) {
+        let path = self.directory.join(STATUS);
+        let about = FindingKind::Hook.of(path.display());
+        let looked = tokio::task::spawn_blocking(move || trusted(&path)).await;
+        // The channel closes when the process exits.
+        let _ = self.notes.send(match looked {
+            Ok(Err(error)) if error.kind() != ErrorKind::NotFound => {
+                let text = format!("{about} is not run when the state of a node changes: {error}");
+                TaskReport::Found(Finding::new(about, text))
+            }
+            _ => TaskReport::Resolved(about),
+        });
+    }
+
+    async fn run_script(&mut self, change: &PeerStateChange) {
+        let path = self.directory.join(STATUS);
+        let looked = path.clone();
+        // A hung disk must not block the event loop.
+        let verdict = tokio::task::spawn_blocking(move || script::judge(&looked)).await;
+        match verdict {
+            Ok(ScriptVerdict::Run) => self.refused.clear(),
+            Ok(ScriptVerdict::Absent) | Err(_) => return,
+            Ok(ScriptVerdict::Refused(why)) => {
+                if self.refused != why {
+                    self.note(LogLevel::Warn, format!("{} is not run: {why}", path.display()));
+                    self.refused = why;
+                }
+                return;
+            }
+        }
+        let state = change.state.as_str();
+        self.note(LogLevel::Info, format!("Running {} {STATUS} (node {} is {state})", path.display(), change.node));
+        let facts =
+            [("HA_t", STATUS), ("HA_src", change.node.as_str()), ("HA_st", state), ("HA_OSTATUS", change.own.as_str())];
+        let facts = facts.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let call = ProgramCall {
+            program: path.clone(),
+            arguments: vec![STATUS.into()],
+            environment: self.environment.with(facts).pairs().to_vec(),
+            deadline: self.deadline,
+        };
+        match call.run(&self.turn).await {
+            Ok(finished) if finished.status.success() => {
+                let said = finished.output.last_lines();
+                if !said.is_empty() {
+                    self.note(LogLevel::Info, format!("{}: {said}", path.display()));
+                }
+            }
+            Ok(finished) => {
+                let words = describe_exit(finished.status);
+                self.note(
+                    LogLevel::Warn,
+                    format!("{} failed with {words}{}", path.display(), finished.output.error_suffix()),
+                );
+            }
+            Err(error) => self.note(LogLevel::Warn, error.to_string()),
+        }
+    }
+
+    fn note(&self, level: LogLevel, text: String) {
+        // The channel closes when the process exits.
+        let _ = self.notes.send(TaskReport::Log { level, text });
+    }
+}

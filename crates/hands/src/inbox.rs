@@ -1,0 +1,385 @@
+//! Dispatches all input of the hands process: bridge messages, reports from tasks, control requests and signals. See
+//! lib.rs for the life cycle of the process.
+
+mod peers;
+
+use crate::FLUSH_TIMEOUT;
+use crate::checks::split_brain::SplitBrains;
+use crate::checks::witness_host::WitnessHost;
+use crate::control::compare::PeerExchange;
+use crate::control::decisions::DecisionLog;
+use crate::control::keys::KeyReloader;
+use crate::events::{EventFormatter, ReportedEvent};
+use crate::findings::OpenFindings;
+use crate::hooks::Hooks;
+use crate::log::DaemonLog;
+use crate::notify::Notifications;
+use crate::persist::history::EventHistory;
+use crate::persist::maintenance::MaintenanceFile;
+use crate::persist::peers::IdentityPersister;
+use crate::persist::record::RecordingQueue;
+use crate::persist::rule::QuorumFiles;
+use crate::persist::silences::GapStatistics;
+use crate::persist::writer::StateFileWriter;
+use crate::readiness::Readiness;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use systole_core::{ClusterRequest, Event, GroupId, Input, Message, NodeName};
+use systole_drivers::fence::FenceManager;
+use systole_drivers::lines;
+use systole_drivers::network::{ArpSuppression, NeighbourMonitor};
+use systole_drivers::requests::{HeartRequest, PendingRequests};
+use systole_drivers::witness_store;
+use systole_drivers::work::TaskReport;
+use systole_host::state::peers::StoredPeer;
+use systole_protocol::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, ToHeart};
+use systole_protocol::text::clean;
+use systole_protocol::{Finding, FindingKey};
+use systole_sys::wait::wall_ms;
+use tokio::io::BufReader;
+use tokio::net::unix::OwnedReadHalf;
+use tokio::signal::unix::Signal;
+use tokio::sync::mpsc::{Receiver, Sender, UnboundedReceiver, UnboundedSender};
+use tokio::sync::watch;
+
+/// A goodbye within this time of a peer's crash report is attributed to that crash.
+const GOODBYE: Duration = Duration::from_secs(10);
+
+/// An input that the caller must handle.
+#[derive(Debug)]
+pub enum InboxEvent {
+    GroupRequest(GroupRequest),
+    /// The heart process is exiting cleanly.
+    End,
+    /// The heart process exited unexpectedly.
+    HeartDied,
+}
+
+/// All sources of input, and the components that consume them.
+#[derive(Debug)]
+pub struct Inbox {
+    /// The pid of the heart process.
+    pub heart: u32,
+    pub log: DaemonLog,
+    pub words: EventFormatter,
+    pub asks: PendingRequests,
+    pub hooks: Hooks,
+    pub memory: IdentityPersister,
+    pub silences: GapStatistics,
+    pub pauses: MaintenanceFile,
+    pub periods: StateFileWriter,
+    pub readiness: Readiness,
+    pub record: RecordingQueue,
+    pub rule: QuorumFiles,
+    pub split_brains: SplitBrains,
+    /// The request queue of the witness store.
+    pub folder: Option<Sender<witness_store::StoreRequest>>,
+    pub witness_host: WitnessHost,
+    pub fences: FenceManager,
+    /// `None` once the heart process has exited.
+    pub bridge: Option<BufReader<OwnedReadHalf>>,
+    pub unfinished: Vec<u8>,
+    pub to_heart: UnboundedSender<ToHeart>,
+    pub reports: UnboundedReceiver<TaskReport>,
+    /// The findings that a status request reads.
+    pub found: watch::Sender<OpenFindings>,
+    /// Exchanges configuration and history with the peers.
+    pub comparing: Arc<PeerExchange>,
+    pub proves: Arc<KeyReloader>,
+    /// The other machines on the networks.
+    pub neighbours: NeighbourMonitor,
+    pub arp_suppression: ArpSuppression,
+    pub history: Arc<EventHistory>,
+    pub notices: Notifications,
+    /// For `systole why`.
+    pub decisions: Arc<DecisionLog>,
+    pub requests: Receiver<HeartRequest>,
+    pub signals: Vec<(&'static str, Signal)>,
+    /// The goodbye to send if the heart process crashes, and its session id.
+    pub last_words: (Vec<Message>, u64),
+    /// The peers that reported a crash of their heart process, and when.
+    pub died: BTreeMap<NodeName, Instant>,
+    /// Requests that arrived before the process was ready for them.
+    pub held: VecDeque<GroupRequest>,
+}
+
+impl Inbox {
+    /// Dispatches input until there is some that the caller must handle. Cancel safe.
+    pub async fn next(&mut self) -> InboxEvent {
+        loop {
+            let settles_at = self.log.repeats_due_at().map(tokio::time::Instant::from_std);
+            tokio::select! {
+                line = read(&mut self.bridge, &mut self.unfinished) => {
+                    if let Some(next) = self.handle_line(line) {
+                        return next;
+                    }
+                }
+                Some(report) = self.reports.recv() => self.handle_report(report),
+                Some(request) = self.requests.recv() => self.handle_request(request),
+                name = signalled(&mut self.signals) => self.signal(name),
+                () = sleep_until(settles_at) => self.log.flush_repeats(std::time::Instant::now()),
+            }
+        }
+    }
+
+    /// Awaits `future` while dispatching input. Group requests that arrive meanwhile are deferred.
+    ///
+    /// # Errors
+    /// Returns how the heart process exited, if it does so first.
+    pub async fn dispatch_during<T>(&mut self, future: impl Future<Output = T>) -> Result<T, InboxEvent> {
+        let mut future = std::pin::pin!(future);
+        loop {
+            tokio::select! {
+                value = &mut future => return Ok(value),
+                next = self.next() => match next {
+                    InboxEvent::End | InboxEvent::HeartDied => return Err(next),
+                    InboxEvent::GroupRequest(errand) => self.held.push_back(errand),
+                },
+            }
+        }
+    }
+
+    /// Flushes and closes the state files. Later changes are not persisted.
+    pub async fn flush_state(&mut self) {
+        self.memory.close(FLUSH_TIMEOUT).await;
+        self.silences.close(FLUSH_TIMEOUT);
+        self.pauses.close(FLUSH_TIMEOUT);
+        self.split_brains.close(FLUSH_TIMEOUT);
+        self.readiness.close(FLUSH_TIMEOUT);
+        self.periods.close(FLUSH_TIMEOUT);
+        self.history.close(FLUSH_TIMEOUT);
+        self.record.close(FLUSH_TIMEOUT);
+    }
+
+    /// Handles all queued reports.
+    pub fn drain_reports(&mut self) {
+        while let Ok(report) = self.reports.try_recv() {
+            self.handle_report(report);
+        }
+    }
+
+    fn handle_line(&mut self, line: std::io::Result<Option<Vec<u8>>>) -> Option<InboxEvent> {
+        let line = match line {
+            Ok(Some(line)) => line,
+            Ok(None) => return self.heart_died(),
+            Err(error) => {
+                self.log.line(LogLevel::Error, &format!("The connection to the heart process failed: {error}"));
+                return self.heart_died();
+            }
+        };
+        if let Some(entry) = bridge::recorded(&line) {
+            if let Some(lost) = self.record.take(entry) {
+                self.send_to_heart(ToHeart::RecordAgain { lost });
+            }
+            return None;
+        }
+        match serde_json::from_slice::<ToHands>(&line) {
+            Ok(message) => self.handle_message(message),
+            Err(error) => {
+                let text = clean(&String::from_utf8_lossy(&line), 200);
+                self.log
+                    .line(LogLevel::Error, &format!("Cannot parse a message from the heart process ({error}): {text}"));
+                None
+            }
+        }
+    }
+
+    fn handle_message(&mut self, message: ToHands) -> Option<InboxEvent> {
+        match message {
+            ToHands::GroupRequest(errand) => return Some(InboxEvent::GroupRequest(errand)),
+            ToHands::Examine { node, addresses, span_ms } => {
+                self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
+            }
+            ToHands::HostProbe { node, links, addresses } => self.start_host_probe(node, links, addresses),
+            ToHands::WitnessLease { create } => self.send_to_store(witness_store::StoreRequest::Row(create)),
+            ToHands::Challenge { step } => self.send_to_store(witness_store::StoreRequest::Challenge(step)),
+            ToHands::WriteGrant { copy, number } => {
+                self.send_to_store(witness_store::StoreRequest::Right { copy, number })
+            }
+            ToHands::Fence { node, shoot } => self.fences.request(node, shoot),
+            ToHands::RememberRule(agreed) => self.rule.save_rule(agreed),
+            ToHands::RememberRights(records) => self.rule.save_grants(records),
+            ToHands::LookOutside { interfaces, nodes } => self.neighbours.report_reachability(interfaces, nodes),
+            ToHands::End => return Some(InboxEvent::End),
+            ToHands::CrashGoodbye { messages, life } => self.last_words = (messages, life),
+            ToHands::Lines { from, body } => self.heard_from_peer(from, body),
+            ToHands::Keys { read } => self.proves.record_result(read),
+            ToHands::Hello => self.send_to_heart(ToHeart::Here),
+            ToHands::Decided { group, decision } => self.decisions.decided(group, &decision),
+            ToHands::Event { at_ms, event } => {
+                self.decisions.record_event(at_ms, &event);
+                self.publish_event(at_ms, &event);
+            }
+            ToHands::Log { level, text } => self.log.line(level, &text),
+            ToHands::Resolved { about } => self.resolve_finding(&about),
+            ToHands::Digest(digest) => self.comparing.answer_by(digest),
+            ToHands::Found(finding) => self.found(finding),
+            ToHands::Answer { id, answer } => {
+                if !self.asks.answered(id, answer) {
+                    self.log.line(
+                        LogLevel::Debug,
+                        &format!("Ignored a response to unknown request {} from the daemon's main process.", id.0),
+                    );
+                }
+            }
+            ToHands::Remember { generation } => {
+                self.log.line(LogLevel::Info, &format!("Heartbeat generation: {generation}"));
+                self.memory.remember(generation);
+            }
+            ToHands::RememberPeer { node, generation: life, sequence: number, unstopped } => {
+                self.memory.remember_peer(node, StoredPeer { life, number, unstopped });
+            }
+            ToHands::RememberPause { pause } => self.pauses.save(&pause),
+            ToHands::RememberPeriods(all) => self.periods.save(move || serde_json::to_string(&all).unwrap_or_default()),
+            ToHands::RememberGaps { node, observed } => self.observed_gaps(node, observed),
+            ToHands::Begin(_) => {
+                self.log.line(LogLevel::Error, "Ignored a duplicate start-up message from the daemon's main process.")
+            }
+        }
+        None
+    }
+
+    fn start_host_probe(
+        &mut self,
+        node: systole_core::NodeName,
+        links: Vec<systole_core::LinkName>,
+        addresses: Vec<std::net::IpAddr>,
+    ) {
+        self.witness_host.peer_has(&addresses);
+        self.neighbours.set_host_probe(node, links, addresses);
+    }
+
+    fn send_to_store(&self, errand: witness_store::StoreRequest) {
+        let _ = self.folder.as_ref().map(|folder| folder.try_send(errand));
+    }
+
+    /// Passes an event to all its listeners.
+    fn publish_event(&mut self, at_ms: u64, event: &Event) {
+        self.log.event(at_ms, event);
+        self.hooks.handle_event(event);
+        if let Event::SplitBrain { group, node, .. } = event {
+            self.split_brains.seen(*group, node.clone(), at_ms);
+        }
+        let mut died = |node: &NodeName| self.died.remove(node).is_some_and(|at| at.elapsed() < GOODBYE);
+        match event {
+            Event::PeerLeft { node } if died(node) => self.record_and_notify(at_ms, ReportedEvent::Died(node.clone())),
+            _ => self.record_and_notify(at_ms, event.clone().into()),
+        }
+    }
+
+    fn record_and_notify(&mut self, at_ms: u64, fact: ReportedEvent) {
+        self.history.record(at_ms, &fact);
+        self.notices.add_event(at_ms, fact);
+    }
+
+    fn heart_died(&mut self) -> Option<InboxEvent> {
+        self.bridge = None;
+        self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
+        Some(InboxEvent::HeartDied)
+    }
+
+    fn handle_report(&mut self, report: TaskReport) {
+        match report {
+            TaskReport::Input(input) => self.send_to_heart(ToHeart::Input(input)),
+            TaskReport::Placed { group, interfaces, lacks } => {
+                self.send_to_heart(ToHeart::Placed { group, interfaces, lacks });
+            }
+            TaskReport::Readdressed(interface) => self.send_to_heart(ToHeart::Readdressed { interface }),
+            TaskReport::Reached { group, stage } => self.decisions.reached(group, stage),
+            TaskReport::Log { level, text } => self.log.line(level, &text),
+            TaskReport::Event(event) => self.publish_event(wall_ms(), &event),
+            TaskReport::Listed(source, all) => self.found.send_modify(|picture| picture.list(source, all)),
+            TaskReport::Found(finding) => self.found(finding),
+            TaskReport::Resolved(about) => self.resolve_finding(&about),
+        }
+    }
+
+    fn found(&mut self, finding: Finding) {
+        let level = if finding.remark { LogLevel::Warn } else { LogLevel::Error };
+        let mut new = false;
+        self.found.send_modify(|picture| new = picture.add(finding.clone()));
+        if new {
+            self.log.line(level, &finding.text);
+            self.record_and_notify(wall_ms(), ReportedEvent::Found(finding));
+        }
+    }
+
+    fn resolve_finding(&mut self, about: &FindingKey) {
+        let mut before = None;
+        self.found.send_if_modified(|picture| {
+            before = picture.remove(about);
+            before.is_some()
+        });
+        if let Some(finding) = before {
+            self.log.line(LogLevel::Info, &self.words.resolved(&finding));
+            self.record_and_notify(wall_ms(), ReportedEvent::Resolved(finding));
+        }
+    }
+
+    fn handle_request(&mut self, request: HeartRequest) {
+        if request.ask != ClusterRequest::Status {
+            let what = serde_json::to_string(&request.ask).unwrap_or_default();
+            self.log.line(LogLevel::Info, &format!("Request from {}: {what}", request.who));
+        }
+        if let Some((id, ask)) = self.asks.take(request) {
+            if let ClusterRequest::Cleanup { group } = &ask {
+                let group = group.as_deref().map(GroupId::of_key);
+                if self.split_brains.clean_up(group) {
+                    self.asks.add_to_answer(id, "the record of the split brain is cleared");
+                }
+                if self.readiness.clean_up(group) {
+                    self.asks.add_to_answer(id, "unreachable ports and addresses are ignored until they respond again");
+                }
+            }
+            self.send_to_heart(ToHeart::Input(Input::Requested { id, ask }));
+        }
+        if self.bridge.is_none() {
+            self.asks.refuse_all("the daemon's main process died; stopping all resources on this node");
+        }
+    }
+
+    /// Queues a message for the heart process. The queue needs no bound: there is at most one job per group, and `PendingRequests`
+    /// limits the requests.
+    pub fn send_to_heart(&self, message: ToHeart) {
+        // The reading side detects a dead heart process.
+        let _ = self.to_heart.send(message);
+    }
+
+    /// Logs and ignores a signal. Ctrl-C or `kill` may reach both processes, but the heart process controls the
+    /// shutdown.
+    fn signal(&mut self, name: &str) {
+        let who = if self.bridge.is_some() {
+            "the heart process handles signals"
+        } else {
+            "resources are still being stopped"
+        };
+        self.log.line(LogLevel::Debug, &format!("The hands process ignored {name}; {who}."));
+    }
+}
+
+async fn read(bridge: &mut Option<BufReader<OwnedReadHalf>>, line: &mut Vec<u8>) -> std::io::Result<Option<Vec<u8>>> {
+    match bridge {
+        Some(bridge) => lines::next(bridge, line, LINE_MAX).await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn signalled(signals: &mut [(&'static str, Signal)]) -> &'static str {
+    std::future::poll_fn(|context| {
+        for (name, signal) in signals.iter_mut() {
+            if signal.poll_recv(context).is_ready() {
+                return std::task::Poll::Ready(*name);
+            }
+        }
+        std::task::Poll::Pending
+    })
+    .await
+}
+
+async fn sleep_until(moment: Option<tokio::time::Instant>) {
+    match moment {
+        Some(moment) => tokio::time::sleep_until(moment).await,
+        None => std::future::pending().await,
+    }
+}

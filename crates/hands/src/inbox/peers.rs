@@ -1,0 +1,45 @@
+//! Dispatches messages from the hands processes of the peers.
+
+use super::Inbox;
+use std::time::Instant;
+use systole_core::{MessageBody, NodeName, ObservedGaps};
+use systole_drivers::peer_messages::{PeerMessage, PeerSender};
+use systole_protocol::bridge::ToHeart;
+
+impl Inbox {
+    pub(super) fn heard_from_peer(&mut self, from: NodeName, body: MessageBody) {
+        match PeerMessage::of(&body) {
+            Some(PeerMessage::Notified(all)) => self.notices.delivered_by_peer(all),
+            Some(PeerMessage::Died) => drop(self.died.insert(from, Instant::now())),
+            Some(PeerMessage::SplitBrain { group, at_ms }) => self.split_brains.reported(group, from, at_ms),
+            Some(PeerMessage::Cleanup(group)) => {
+                self.split_brains.clear(group);
+                self.readiness.forget_unreachable(group);
+            }
+            Some(PeerMessage::Probe(messages)) => self.readiness.receive(&from, messages),
+            Some(PeerMessage::ArpRequested { number, sender, target }) => {
+                self.arp_suppression.requested(from, number, sender, target);
+            }
+            Some(PeerMessage::ArpSeen { number, seen }) => self.arp_suppression.reported(from, number, seen),
+            Some(PeerMessage::Paused(pulse_ms)) => {
+                self.remember_gaps(from, ObservedGaps { probe_gap_ms: pulse_ms, ..ObservedGaps::default() })
+            }
+            Some(PeerMessage::Newest(_)) | None => self.comparing.receive(from, body),
+        }
+    }
+
+    /// Whatever pauses one machine, such as a nightly snapshot, mostly pauses its peer too. So both learn the gap.
+    pub(super) fn observed_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
+        if observed.probe_gap_ms > 0 {
+            let peer = PeerSender { nodes: vec![node.clone()], to_heart: self.to_heart.clone() };
+            peer.send_twice(PeerMessage::Paused(observed.probe_gap_ms));
+        }
+        self.remember_gaps(node, observed);
+    }
+
+    fn remember_gaps(&mut self, node: NodeName, observed: ObservedGaps) {
+        if let Some(week) = self.silences.add(node, observed) {
+            self.send_to_heart(ToHeart::Input(week));
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Appends to `logfile` and `debugfile` in Heartbeat's format, and reopens them after rotation.
+
+use super::line::LogLine;
+use super::queue::LogSink;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use systole_protocol::bridge::LogLevel;
+
+/// A log file with a minimum level.
+#[derive(Debug)]
+pub struct LogFile {
+    path: PathBuf,
+    least: LogLevel,
+    open: Option<File>,
+}
+
+impl LogFile {
+    /// Creates the target. The file is opened for the first line.
+    pub fn new(path: &Path, least: LogLevel) -> LogFile {
+        LogFile { path: path.to_owned(), least, open: None }
+    }
+
+    /// Returns the open file, reopening it if it was rotated or deleted.
+    fn file(&mut self) -> io::Result<&mut File> {
+        let there = std::fs::metadata(&self.path).map(|m| (m.dev(), m.ino())).ok();
+        let ours = self.open.as_ref().and_then(|f| f.metadata().ok()).map(|m| (m.dev(), m.ino()));
+        if ours.is_none() || ours != there {
+            // Non-blocking, so that a FIFO without a reader fails instead of hanging the thread.
+            let nonblock = i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).unwrap_or(0);
+            let options = OpenOptions::new().append(true).create(true).custom_flags(nonblock).open(&self.path);
+            self.open = Some(options.map_err(|error| self.explain(error))?);
+        }
+        self.open.as_mut().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
+    fn explain(&self, error: io::Error) -> io::Error {
+        match self.path.parent() {
+            Some(directory) if error.kind() == io::ErrorKind::NotFound && !directory.exists() => {
+                let text = format!("the directory {} does not exist; create it", directory.display());
+                io::Error::new(io::ErrorKind::NotFound, text)
+            }
+            _ => error,
+        }
+    }
+}
+
+impl LogSink for LogFile {
+    fn name(&self) -> String {
+        let word = if self.least == LogLevel::Debug { "debugfile" } else { "logfile" };
+        format!("{word} {}", self.path.display())
+    }
+
+    fn write(&mut self, line: &LogLine) -> io::Result<()> {
+        if line.level < self.least {
+            return Ok(());
+        }
+        let mut text = line.heartbeat();
+        text.push('\n');
+        self.file()?.write_all(text.as_bytes())
+    }
+}

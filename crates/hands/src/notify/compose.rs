@@ -1,0 +1,197 @@
+//! Composes a notification: title, timeline, current status and troubleshooting links.
+
+use super::batch::{BatchedEvent, EventBatch};
+use super::ledger::NotificationDraft;
+use super::title::{contested, title};
+use super::troubleshooting::{self, HelpSection};
+use crate::events::{EventFormatter, ReportedEvent};
+use serde::Serialize;
+use std::fmt::Write as _;
+use systole_core::api::output::GroupChange;
+use systole_core::{ClusterStatus, Event, NodeName};
+use systole_protocol::NodeFindings;
+use systole_protocol::exit;
+use systole_protocol::health;
+use systole_protocol::text::clean;
+use systole_protocol::time::{LocalTimestamp, span};
+
+/// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
+/// curl option (100 KiB) and one environment variable (128 KiB).
+const TROUBLES: usize = 30;
+const TROUBLE: usize = 500;
+const TITLE: usize = 400;
+const TEXT: usize = 8000;
+
+/// A notification, in the JSON form that webhooks receive. Keys may be added but never changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Notification {
+    /// The full text, with the title as its first line.
+    pub text: String,
+    pub title: String,
+    /// The sending node.
+    pub node: NodeName,
+    /// Milliseconds since 1970.
+    pub at_ms: u64,
+    /// The exit status of `systole status`, or `None` if the heart process did not respond.
+    pub exit: Option<u8>,
+    pub troubles: Vec<String>,
+    pub events: Vec<NotifiedEvent>,
+    /// The digests of the topics that peers can skip once this is delivered.
+    #[serde(skip)]
+    pub covers: Vec<u32>,
+    /// True if a service is down or has an address conflict, which is worth waking an operator.
+    #[serde(skip)]
+    pub urgent: bool,
+}
+
+/// One entry in the timeline of a notification.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NotifiedEvent {
+    pub at_ms: u64,
+    pub text: String,
+}
+
+impl Notification {
+    /// The text below the title.
+    pub fn details(&self) -> &str {
+        self.text.split_once('\n').map_or("", |(_, rest)| rest.trim_matches('\n'))
+    }
+}
+
+/// Cuts the text of a notice to `most` bytes. Its longest lists lose lines from the middle, so cause and outcome stay.
+pub fn shortened(text: &str, most: usize) -> String {
+    let written = |(lines, cut): &(Vec<&str>, usize)| {
+        let (mut lines, gap) = (lines.clone(), format!("  ({cut} lines left out)"));
+        if *cut > 0 {
+            lines.insert(lines.len() / 2 + 1, &gap);
+        }
+        lines.join("\n")
+    };
+    let mut paragraphs: Vec<(Vec<&str>, usize)> =
+        text.split("\n\n").map(|one| (one.split('\n').collect(), 0)).collect();
+    loop {
+        let text = paragraphs.iter().map(written).collect::<Vec<_>>().join("\n\n");
+        let lists = paragraphs.iter_mut().filter(|(lines, _)| text.len() > most && lines.len() > 1);
+        let Some((lines, cut)) = lists.max_by_key(|list| written(list).len()) else { return text };
+        lines.remove(lines.len().div_ceil(2));
+        *cut += 1;
+    }
+}
+
+/// Builds the notification for a set of events and the current status.
+pub fn notice(
+    telling: &NotificationDraft,
+    status: Option<&ClusterStatus>,
+    found: &NodeFindings,
+    words: &EventFormatter,
+    at_ms: u64,
+) -> Notification {
+    let me = &words.me;
+    let mut troubles = status.map(|status| health::findings::all_problems(status, 0, found)).unwrap_or_default();
+    // Remarks are shown only by `status`.
+    troubles.retain(|trouble| trouble.code > 0);
+    let exit = status.map(|_| health::worst(&troubles));
+    let todo = telling.batch.events.iter().filter_map(|one| split_brain_advice(one, words));
+    let mut troubles: Vec<String> = todo.chain(troubles.iter().map(|trouble| clean(&trouble.text, TROUBLE))).collect();
+    if let Some(more) = troubles.len().checked_sub(TROUBLES).filter(|more| *more > 0) {
+        troubles.truncate(TROUBLES);
+        troubles.push(format!("and {more} more"));
+    }
+    let title = clean(&title(telling, status, words), TITLE);
+    let batch = telling.batch.folded(words);
+    let mut text = format!("{title}\n");
+    text.extend(outage(&telling.batch, status, me));
+    if !batch.events.is_empty() {
+        let _ = writeln!(text, "\nWhat happened (local time on {me}):");
+    }
+    for one in &batch.events {
+        let again = if one.times > 1 {
+            format!(" ({} times until {})", one.times, LocalTimestamp::at(one.last_ms).time())
+        } else {
+            String::new()
+        };
+        let _ = writeln!(text, "  {}  {}{again}", LocalTimestamp::at(one.at_ms).time(), one.text);
+    }
+    if batch.more > 0 {
+        let _ = writeln!(text, "  and {} more events", batch.more);
+    }
+    if status.is_some() {
+        let _ = writeln!(text, "\nCurrent status, as seen from {me}:");
+        text.extend(troubles.iter().map(|line| format!("  - {line}\n")));
+        if troubles.is_empty() {
+            text.push_str("  - everything is fine; no action is needed\n");
+        }
+    }
+    text.push_str(&troubleshooting::paragraph(&troubleshooting::sections(&telling.batch, status, exit)));
+    let _ = writeln!(text, "\nFor details, run on {me}: systole status, systole why, systole history");
+    let events = batch.events.iter().map(|one| NotifiedEvent { at_ms: one.at_ms, text: one.text.clone() }).collect();
+    let text = shortened(&text, TEXT);
+    let urgent = exit == Some(exit::DOWN) || contested(&telling.batch).is_some();
+    Notification {
+        text,
+        title,
+        node: me.clone(),
+        at_ms,
+        exit,
+        troubles,
+        events,
+        covers: telling.shared.clone(),
+        urgent,
+    }
+}
+
+/// How long a failover to this node kept clients waiting. Nobody knows the exact moment of the failure, so it is a bound.
+fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> Option<String> {
+    let is_start = |one: &&BatchedEvent| {
+        matches!(one.fact, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
+    };
+    let until_ms = batch.events.iter().filter(is_start).map(|one| one.last_ms).max()?;
+    let causes = batch.events.iter().filter(|one| one.last_ms <= until_ms && one.gone().is_some());
+    let cause = causes
+        .max_by_key(|one| one.last_ms)
+        .filter(|cause| batch.end_of(cause).is_none_or(|end| end.last_ms > until_ms))?;
+    let (node, after_ms) = (cause.gone()?, until_ms - cause.last_ms);
+    // A node that never sent a heartbeat has no known time of failure.
+    status?.nodes.iter().find(|known| known.name == *node)?.last_beat_ms?;
+    let length = match cause.fact {
+        ReportedEvent::Event(Event::PeerDead { silent_ms, .. }) => {
+            format!("up to {}, from the last heartbeat of {node}", span(after_ms.saturating_add(silent_ms)))
+        }
+        _ => format!("at least {}, from the stop on {node}", span(after_ms)),
+    };
+    Some(format!("\nOutage: {length} until the services ran on {me}.\n"))
+}
+
+/// The advice after a split brain, with its length, which the finding in the status does not have.
+fn split_brain_advice(one: &BatchedEvent, words: &EventFormatter) -> Option<String> {
+    let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.fact else { return None };
+    let (group, me) = (words.group(key), &words.me);
+    let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
+    Some(format!(
+        "{group} ran on {me} and on {node}{span}, and clients may have reached either: compare what was written \
+         on both (orders, uploads, databases), then find the cause of the partition"
+    ))
+}
+
+/// Builds the test notification of `systole drill`.
+pub fn test_notification(words: &EventFormatter, at_ms: u64) -> Notification {
+    let title = format!("{}: test notification; no action is needed", words.me);
+    let text = format!("{title}\n\nNotifications from this cluster will arrive here.\n");
+    bare(title, text, words, at_ms)
+}
+
+/// Builds the summary of notifications that could not be delivered.
+pub fn missed(titles: &[String], words: &EventFormatter, at_ms: u64) -> Notification {
+    let notices = if titles.len() == 1 { "notification" } else { "notifications" };
+    let title = format!("{}: {} earlier {notices} could not be delivered", words.me, titles.len());
+    let mut text = format!("{title}\n\n");
+    text.extend(titles.iter().map(|title| format!("  - {title}\n")));
+    text.push_str(&troubleshooting::paragraph(&[HelpSection::Notifications]));
+    let _ = writeln!(text, "\nFor details, run on {}: systole status, systole history", words.me);
+    bare(title, shortened(&text, TEXT), words, at_ms)
+}
+
+fn bare(title: String, text: String, words: &EventFormatter, at_ms: u64) -> Notification {
+    let (troubles, events, covers) = Default::default();
+    Notification { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
+}

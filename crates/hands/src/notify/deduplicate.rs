@@ -1,0 +1,66 @@
+//! Chooses which node reports an event that several nodes see: the active node, or else the first in ha.cf. The others
+//! wait, and send the notification themselves unless that node confirms delivery.
+
+use super::ledger::NotificationDraft;
+use crate::events::ReportedEvent;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use systole_core::status::UptimePeriod;
+use systole_core::{ClusterStatus, Event, NodeState};
+use systole_host::timer::FixedTimer;
+use systole_protocol::health::availability::{GroupAvailability, availability};
+use tokio::time::Instant;
+
+/// The preferred node's head start: longer than a delivery, but too short to matter to an operator.
+const HEAD_START: FixedTimer = FixedTimer::new("notification-head-start", Duration::from_secs(15));
+/// A node with less uptime defers to its peer, which may know better how long a service was down.
+const YOUNG_MS: u64 = 300_000;
+const STARTUP_DELAY: FixedTimer = FixedTimer::new("notification-after-start", Duration::from_secs(20));
+/// The limits on the number and age of remembered digests.
+const KEPT: (usize, Duration) = (10_000, Duration::from_secs(3600));
+
+/// Returns how long this node waits for a peer to send the notification.
+pub fn send_delay(telling: &NotificationDraft, status: &ClusterStatus) -> Duration {
+    let others = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
+    let mut able = others.filter(|node| node.systole == Some(true) && node.hears_us != Some(false)).peekable();
+    if telling.alone || able.peek().is_none() {
+        return Duration::ZERO;
+    }
+    let groups = || status.groups.iter().filter(|group| telling.concerns(&group.key));
+    let saw_it_begin = |period: &UptimePeriod| period.on.is_none() && period.exact && period.for_ms < status.uptime_ms;
+    let knows = groups().any(|group| group.period.as_ref().is_some_and(saw_it_begin));
+    // A node that took part in a split brain has seen all of it.
+    let knows =
+        knows || telling.batch.notable().any(|one| matches!(one.fact, ReportedEvent::Event(Event::SplitBrain { .. })));
+    let young = if status.uptime_ms < YOUNG_MS && !knows { STARTUP_DELAY.get() } else { Duration::ZERO };
+    let serves = |node| {
+        groups()
+            .any(|group| availability(group, &status.node) == GroupAvailability::Served && group.owners.contains(node))
+    };
+    let first = status.nodes.iter().find(|node| node.me || able.clone().any(|other| other.name == node.name));
+    if serves(&status.node) || !able.any(|node| serves(&node.name)) && first.is_some_and(|node| node.me) {
+        return young;
+    }
+    // The delays add up, so that one of two freshly started nodes still goes first.
+    young + HEAD_START.get()
+}
+
+/// The digests of the topics that peers have delivered, and when they confirmed it.
+#[derive(Debug, Default)]
+pub struct PeerDeliveries(BTreeMap<u32, Instant>);
+
+impl PeerDeliveries {
+    /// Records the digests that a peer has confirmed.
+    pub fn record(&mut self, now: Instant, all: Vec<u32>) {
+        let (most, span) = KEPT;
+        self.0.retain(|_, at| now.duration_since(*at) < span);
+        let room = most.saturating_sub(self.0.len());
+        self.0.extend(all.into_iter().take(room).map(|digest| (digest, now)));
+    }
+
+    /// Returns true if peers have reported every topic of the draft since its events began.
+    pub fn covers(&self, telling: &NotificationDraft) -> bool {
+        let told = |digest| self.0.get(digest).is_some_and(|at| telling.since.is_some_and(|since| *at >= since));
+        !telling.alone && telling.shared.iter().all(told)
+    }
+}

@@ -1,0 +1,292 @@
+//! Tracks outages and rate-limits notifications, separately for each topic. An outage is reported when it begins, then
+//! hourly, and when it ends.
+
+use super::batch::{BatchedEvent, EventBatch};
+use super::topic::NotifyTopic;
+use crate::events::{Importance, ReportedEvent};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+use systole_core::api::output::GroupChange;
+use systole_core::{ClusterStatus, Event, NodeName, NodeState};
+use systole_host::timer::FixedTimer;
+use systole_protocol::health::availability::{GroupAvailability, availability};
+use tokio::time::Instant;
+
+const HOUR: Duration = Duration::from_secs(3600);
+/// The limit on notifications per topic and hour.
+const HOURLY_LIMIT: usize = 3;
+/// The interval for polling the status during an outage.
+const POLL_INTERVAL: FixedTimer = FixedTimer::new("notification-outage-poll", Duration::from_secs(5));
+/// The grace periods before an outage is reported: `SURE` for a group that may be moving, `SLOW` for one that is
+/// starting.
+const SURE: Duration = Duration::from_secs(10);
+const SLOW: Duration = Duration::from_secs(60);
+/// A group counts as recovered after running this long. A failing one is retried every ten seconds and may run briefly.
+const STEADY: FixedTimer = FixedTimer::new("notification-recovered", Duration::from_secs(20));
+/// Replaces `STEADY` if the group went down again within the hour.
+const STEADIER: Duration = Duration::from_secs(300);
+/// A node that stays down this long is not flapping, and is reported despite the rate limit.
+const STAYS_AWAY: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct TrackedOutage {
+    since: Instant,
+    told: Option<Instant>,
+    /// When the group started running again.
+    back: Option<Instant>,
+}
+
+/// The rate limit state of one topic: the notifications of the last hour, and the suppressed events.
+#[derive(Debug, Default)]
+struct TopicLimit {
+    at: VecDeque<Instant>,
+    held: EventBatch,
+    /// A node whose loss was suppressed, and when to report it if it is still down.
+    away: Option<(NodeName, Instant)>,
+}
+
+impl TopicLimit {
+    fn hold(&mut self, now: Instant, happened: BatchedEvent) {
+        if let Some(node) = happened.gone() {
+            self.away = Some((node.clone(), now + STAYS_AWAY));
+        }
+        self.held.push(happened);
+    }
+}
+
+/// The content of a notification that is due.
+#[derive(Debug, Clone, Default)]
+pub struct NotificationDraft {
+    pub batch: EventBatch,
+    /// All groups reported as down, with their downtime in milliseconds.
+    pub down: BTreeMap<String, u64>,
+    /// The recovered groups, with their downtime in milliseconds.
+    pub back: BTreeMap<String, u64>,
+    /// A description of each lost node, such as "beta is dead".
+    pub gone: BTreeMap<NodeName, String>,
+    /// The digests of the topics that a peer may report too. `alone` is true if there are also local topics.
+    pub shared: Vec<u32>,
+    pub alone: bool,
+    /// A peer's notification after this time makes ours redundant. `None` if there is nothing to send.
+    pub since: Option<Instant>,
+}
+
+impl NotificationDraft {
+    fn covers(&mut self, subject: &NotifyTopic, state: &str, since: Instant) {
+        match subject.digest(state) {
+            Some(digest) => self.shared.push(digest),
+            None => self.alone = true,
+        }
+        self.since = Some(self.since.map_or(since, |first| first.min(since)));
+    }
+
+    /// Returns true if the notification concerns this group.
+    pub fn concerns(&self, key: &str) -> bool {
+        let group = NotifyTopic::Group(key.to_owned());
+        self.tells(&group, "down")
+            || self.tells(&group, "back")
+            || self.batch.events.iter().any(|one| one.about == group)
+    }
+
+    fn tells(&self, subject: &NotifyTopic, state: &str) -> bool {
+        subject.digest(state).is_some_and(|digest| self.shared.contains(&digest))
+    }
+}
+
+/// The current time, and the start time of the batch.
+#[derive(Debug, Clone, Copy)]
+pub struct BatchTimes {
+    pub at: Instant,
+    pub began: Instant,
+}
+
+/// The outages and rate limits that decide which notifications are sent.
+#[derive(Debug)]
+pub struct NotificationLedger {
+    me: NodeName,
+    /// The groups that are down.
+    outages: BTreeMap<String, TrackedOutage>,
+    /// When each group's recovery was last reported.
+    over: BTreeMap<String, Instant>,
+    lately: BTreeMap<NotifyTopic, TopicLimit>,
+    gone: BTreeMap<NodeName, String>,
+}
+
+impl NotificationLedger {
+    /// Creates the empty state for node `me`.
+    pub fn new(me: NodeName) -> NotificationLedger {
+        let (outages, over, lately, gone) = Default::default();
+        NotificationLedger { me, outages, over, lately, gone }
+    }
+
+    /// Returns when to evaluate again even without new events.
+    pub fn due(&self, now: Instant) -> Option<Instant> {
+        let held = self.lately.values().filter(|lately| !lately.held.events.is_empty());
+        let free = held.filter_map(|lately| Some(*lately.at.front()? + HOUR)).min();
+        let away = self.lately.values().filter_map(|lately| Some(lately.away.as_ref()?.1));
+        free.into_iter().chain(away).chain((!self.outages.is_empty()).then_some(now + POLL_INTERVAL.get())).min()
+    }
+
+    /// Decides what to send, from the new events, the current status and the earlier notifications.
+    pub fn evaluate(
+        &mut self,
+        now: BatchTimes,
+        batch: EventBatch,
+        status: Option<&ClusterStatus>,
+    ) -> Option<NotificationDraft> {
+        self.remember_gone(&batch, status);
+        let mut telling = NotificationDraft::default();
+        for group in status.into_iter().flat_map(|status| &status.groups) {
+            match availability(group, &self.me) {
+                GroupAvailability::Served => self.served(now, &group.key, &mut telling),
+                GroupAvailability::Down if explains(&batch, &group.key) => {
+                    self.unserved(now, &group.key, Duration::ZERO, &mut telling);
+                }
+                GroupAvailability::Down => self.unserved(now, &group.key, SURE, &mut telling),
+                // A service that fails slowly is almost always in the starting state.
+                GroupAvailability::InTransition if batch.failed_to_start(&group.key) => {
+                    self.unserved(now, &group.key, Duration::ZERO, &mut telling);
+                }
+                GroupAvailability::InTransition => self.unserved(now, &group.key, SLOW, &mut telling),
+            }
+        }
+        self.apply_rate_limit(now, batch, &mut telling);
+        telling.since?;
+        let down = self.outages.iter().filter(|(_, outage)| outage.told.is_some() && outage.back.is_none());
+        telling.down = down.map(|(key, outage)| (key.clone(), ms(now.at - outage.since))).collect();
+        telling.gone.clone_from(&self.gone);
+        Some(telling)
+    }
+
+    fn remember_gone(&mut self, batch: &EventBatch, status: Option<&ClusterStatus>) {
+        let back = |node: &NodeName| {
+            let mut nodes = status.into_iter().flat_map(|status| &status.nodes);
+            nodes.any(|known| known.name == *node && known.state == NodeState::Active)
+        };
+        let seen_by = |node: &NodeName| status?.nodes.iter().find(|known| known.name == *node)?.seen_by.as_ref();
+        self.gone.retain(|node, _| !back(node));
+        for happened in &batch.events {
+            let (node, how) = match &happened.fact {
+                ReportedEvent::Event(Event::PeerDead { node, .. }) if let Some(by) = seen_by(node) => {
+                    (node, format!("{} cannot reach {node}, but {by} can", self.me))
+                }
+                ReportedEvent::Event(Event::PeerDead { node, .. }) => (node, format!("{node} is dead")),
+                ReportedEvent::Event(Event::PeerLeft { node }) => (node, format!("{node} was stopped")),
+                ReportedEvent::Died(node) => (node, format!("the daemon of {node} died")),
+                _ => continue,
+            };
+            self.gone.insert(node.clone(), how);
+        }
+    }
+
+    /// Records that a group is down, and reports it once the grace period has passed.
+    fn unserved(&mut self, now: BatchTimes, key: &str, grace: Duration, telling: &mut NotificationDraft) {
+        let new = || TrackedOutage { since: now.began, told: None, back: None };
+        let outage = self.outages.entry(key.to_owned()).or_insert_with(new);
+        outage.back = None;
+        let (due, since) = match outage.told {
+            None => (outage.since + grace, outage.since),
+            Some(told) => (told + HOUR, told + HOUR / 2),
+        };
+        if now.at >= due {
+            outage.told = Some(now.at);
+            telling.covers(&NotifyTopic::Group(key.to_owned()), "down", since);
+        }
+    }
+
+    fn served(&mut self, now: BatchTimes, key: &str, telling: &mut NotificationDraft) {
+        let Some(outage) = self.outages.get_mut(key) else { return };
+        if outage.told.is_some() {
+            let since = *outage.back.get_or_insert(now.at);
+            let again = self.over.get(key).is_some_and(|over| now.at.duration_since(*over) < HOUR);
+            if now.at.duration_since(since) < if again { STEADIER } else { STEADY.get() } {
+                return;
+            }
+            telling.back.insert(key.to_owned(), ms(since - outage.since));
+            telling.covers(&NotifyTopic::Group(key.to_owned()), "back", since);
+            self.over.insert(key.to_owned(), now.at);
+        }
+        // An unreported outage needs no recovery message; the start event is enough.
+        self.outages.remove(key);
+    }
+
+    /// Applies the rate limit. Suppressed events are sent with the next notification on their topic.
+    fn apply_rate_limit(&mut self, now: BatchTimes, mut batch: EventBatch, telling: &mut NotificationDraft) {
+        // Findings about a group that is down add nothing to its outage, even one that is not reported yet.
+        let is_down = |key: &String| self.outages.contains_key(key);
+        batch.events.retain(|one| !matches!(&one.about, NotifyTopic::HereOf(key, _) if is_down(key)));
+        let taken_over =
+            batch.notable().any(|one| one.gone().is_some()) && batch.notable().any(|one| is_taken(&one.fact));
+        let mut subjects: BTreeSet<NotifyTopic> = batch.notable().map(|one| one.about.clone()).collect();
+        subjects
+            .extend(self.lately.iter().filter(|(_, lately)| !lately.held.events.is_empty()).map(|(s, _)| s.clone()));
+        let mut chosen = BTreeSet::new();
+        for subject in &subjects {
+            let mut news = batch.notable().filter(|one| one.about == *subject).peekable();
+            let outage = match subject {
+                NotifyTopic::Group(key) => self.outages.get(key).filter(|outage| outage.told.is_some()),
+                _ => None,
+            };
+            let lately = self.lately.entry(subject.clone()).or_default();
+            lately.at.retain(|at| now.at.duration_since(*at) < HOUR);
+            // Failovers, split brains and nodes that stay down bypass the rate limit.
+            let takeover = taken_over && news.peek().is_some() && outage.is_none_or(|outage| outage.back.is_some());
+            let split = news.any(|one| matches!(one.fact, ReportedEvent::Event(Event::SplitBrain { .. })));
+            let away =
+                lately.away.take_if(|(_, at)| *at <= now.at).is_some_and(|(node, _)| self.gone.contains_key(&node));
+            let told = ["down", "back"].iter().any(|state| telling.tells(subject, state));
+            // A group that is down is reported at the beginning and every hour, and not in between.
+            if told || takeover || split || away || outage.is_none() && lately.at.len() < HOURLY_LIMIT {
+                lately.at.push_back(now.at);
+                lately.away = None;
+                telling.batch.append(std::mem::take(&mut lately.held));
+                // A split brain has its own digest, so that a peer's other notification about the group cannot suppress
+                // it.
+                if split || !told {
+                    telling.covers(subject, if split { "both" } else { state_of(subject, &batch) }, now.began);
+                }
+                chosen.insert(subject);
+            }
+        }
+        telling.batch.more += batch.more;
+        // Drop the details of topics without a notable event. If kept, they would later cause a notification of their
+        // own.
+        for happened in batch.events.into_iter().filter(|one| subjects.contains(&one.about)) {
+            if chosen.contains(&happened.about) {
+                telling.batch.push(happened);
+            } else if let Some(lately) = self.lately.get_mut(&happened.about) {
+                lately.hold(now.at, happened);
+            }
+        }
+        telling.batch.events.sort_by_key(|one| one.at_ms);
+        self.lately.retain(|_, lately| !lately.at.is_empty() || !lately.held.events.is_empty());
+    }
+}
+
+/// Returns the state for a topic's digest, so that a peer's report of a lost witness does not suppress that of its
+/// return.
+fn state_of(subject: &NotifyTopic, batch: &EventBatch) -> &'static str {
+    let last = batch.notable().filter(|one| one.about == *subject).max_by_key(|one| one.last_ms);
+    if *subject == NotifyTopic::Quorum && last.is_some_and(|one| one.weight == Importance::Problem) {
+        "lost"
+    } else {
+        ""
+    }
+}
+
+fn is_taken(fact: &ReportedEvent) -> bool {
+    matches!(fact, ReportedEvent::Event(Event::Group { change: GroupChange::Acquired, .. }))
+}
+
+/// Returns true if the batch contains a cause for the group's outage.
+fn explains(batch: &EventBatch, key: &str) -> bool {
+    use GroupChange::{Blocked, Failed, LeftFailed};
+    batch.notable().any(|one| match &one.fact {
+        ReportedEvent::Event(Event::Group { key: of, change: Failed | LeftFailed | Blocked, .. }) => of == key,
+        _ => one.gone().is_some(),
+    })
+}
+
+fn ms(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,68 @@
+//! Writes messages to the heart process. Messages for peers are paced, because both nodes drop those that exceed the
+//! relay's rate limit.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+use systole_core::MessageBody;
+use systole_protocol::bridge::ToHeart;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, sleep_until};
+
+/// The interval between peer messages. The relay passes one per 10 ms.
+const GAP: Duration = Duration::from_millis(15);
+/// The queue limit. Dropping is safe, because any message between nodes may be lost.
+const WAITING_MAX: usize = 64;
+
+/// Runs until either end is gone.
+pub async fn write(mut heart: impl AsyncWrite + Unpin, mut messages: UnboundedReceiver<ToHeart>) {
+    let (mut for_peers, mut next_at) = (VecDeque::new(), Instant::now());
+    loop {
+        let message = tokio::select! {
+            () = sleep_until(next_at), if !for_peers.is_empty() => for_peers.pop_front(),
+            message = messages.recv() => match message {
+                Some(message) if is_limited(&message) && (Instant::now() < next_at || !for_peers.is_empty()) => {
+                    for_peers.push_back(message);
+                    for_peers.truncate(WAITING_MAX);
+                    continue;
+                }
+                message => message,
+            },
+        };
+        let Some(message) = message else { return };
+        let Ok(mut line) = serde_json::to_vec(&message) else { continue };
+        line.push(b'\n');
+        if heart.write_all(&line).await.is_err() {
+            return;
+        }
+        if is_limited(&message) {
+            next_at = Instant::now() + GAP;
+        }
+    }
+}
+
+fn is_limited(message: &ToHeart) -> bool {
+    matches!(message, ToHeart::Lines { body: MessageBody::Lines { .. }, .. })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use systole_core::NodeName;
+    use systole_drivers::peer_messages::PeerMessage;
+    use tokio::io::{AsyncBufReadExt, BufReader};
+
+    #[tokio::test(start_paused = true)]
+    async fn messages_for_peers_are_spaced_out_and_delay_no_other() {
+        let ((near, far), (sender, messages)) = (tokio::io::duplex(4096), tokio::sync::mpsc::unbounded_channel());
+        let to = |node| ToHeart::Lines { to: NodeName::new(node).unwrap(), body: PeerMessage::Died.body() };
+        [to("beta"), to("gamma"), ToHeart::Here].into_iter().for_each(|message| sender.send(message).unwrap());
+        tokio::spawn(write(near, messages));
+        let (mut lines, begun) = (BufReader::new(far).lines(), Instant::now());
+        for (message, is_late) in [(to("beta"), false), (ToHeart::Here, false), (to("gamma"), true)] {
+            let read: ToHeart = serde_json::from_str(&lines.next_line().await.unwrap().unwrap()).unwrap();
+            assert_eq!((read, begun.elapsed() >= GAP), (message, is_late));
+        }
+    }
+}

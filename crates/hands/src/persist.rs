@@ -1,0 +1,10 @@
+//! Writes the daemon's state to disk without blocking the main loop.
+
+pub mod history;
+pub(crate) mod maintenance;
+pub(crate) mod peers;
+pub(crate) mod periods;
+pub(crate) mod record;
+pub(crate) mod rule;
+pub(crate) mod silences;
+pub(crate) mod writer;

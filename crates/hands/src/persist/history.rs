@@ -1,0 +1,118 @@
+//! The event history of this node. Each entry has a number and the latest known entry number of each peer. This vector
+//! clock orders the events of several nodes regardless of their wall clocks.
+
+mod entries;
+
+use super::writer::StateFileWriter;
+use crate::events::{EventFormatter, ReportedEvent};
+use entries::{GROUP, HistoryEntries};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use systole_core::{Event, MessageBody, NodeName};
+use systole_drivers::peer_messages::{PeerMessage, PeerSender};
+use systole_drivers::work::TaskReport;
+use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess};
+use systole_protocol::HistoryExcerpt;
+use systole_protocol::bridge::{StartupMessage, ToHeart};
+use systole_sys::wait::wall_ms;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+
+/// The file is in the state directory, because the events before a power failure matter most.
+const FILE: &str = "history";
+/// The most entries sent to a peer.
+const SENT_MAX: usize = 150;
+/// The delays before the three announcements of a new entry. Any of them may be lost.
+const AGAIN: [Duration; 3] = [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(2)];
+
+/// The history and its state file.
+#[derive(Debug)]
+pub struct EventHistory {
+    words: EventFormatter,
+    known: Arc<Mutex<HistoryEntries>>,
+    keeping: Mutex<StateFileWriter>,
+    newest: watch::Sender<u64>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl EventHistory {
+    /// Loads the history from disk. An unreadable file counts as empty.
+    pub fn open(
+        begin: &StartupMessage,
+        to_heart: UnboundedSender<ToHeart>,
+        notes: UnboundedSender<TaskReport>,
+    ) -> Arc<EventHistory> {
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+        let book = match store.read(FILE) {
+            FileContent::Bytes(bytes) => HistoryEntries::read(&bytes),
+            FileContent::Absent | FileContent::Unreadable(_) => HistoryEntries::default(),
+        };
+        let newest = watch::Sender::new(book.newest());
+        tokio::spawn(announce(newest.subscribe(), PeerSender::of(&begin.configuration.core, to_heart)));
+        let keeping = Mutex::new(StateFileWriter::start(store, FILE, "cannot save the history", notes));
+        let known = Arc::new(Mutex::new(book));
+        Arc::new(EventHistory { words: EventFormatter::new(&begin.configuration), known, keeping, newest })
+    }
+
+    /// Appends an event.
+    pub fn record(&self, at_ms: u64, fact: &ReportedEvent) {
+        let mut fact = fact.clone();
+        let key = match &mut fact {
+            ReportedEvent::Event(
+                Event::Group { key, .. } | Event::SplitBrain { key, .. } | Event::HeldDown { key, .. },
+            ) => Some(std::mem::replace(key, GROUP.to_owned())),
+            _ => None,
+        };
+        let Some((_, text)) = self.words.of(&fact) else { return };
+        let mut known = locked(&self.known);
+        match key {
+            Some(key) => known.note_of_group(at_ms, text, self.words.group(&key).to_owned()),
+            None => known.note(at_ms, &text),
+        }
+        let number = known.newest();
+        drop(known);
+        // Serialise lazily, because thousands of events may arrive at once.
+        let known = Arc::clone(&self.known);
+        locked(&self.keeping).save(move || locked(&known).text());
+        self.newest.send_replace(number);
+    }
+
+    /// Records a peer's newest entry number. Returns false for any other message.
+    pub fn receive(&self, from: &NodeName, body: &MessageBody) -> bool {
+        let Some(PeerMessage::Newest(number)) = PeerMessage::of(body) else { return false };
+        let mut known = locked(&self.known);
+        let newest = known.heard.entry(from.clone()).or_default();
+        *newest = number.max(*newest);
+        true
+    }
+
+    /// The newest entries.
+    pub fn recent_entries(&self) -> HistoryExcerpt {
+        let known = locked(&self.known);
+        let skipped = known.entries.len().saturating_sub(SENT_MAX);
+        HistoryExcerpt { now_ms: wall_ms(), entries: known.entries.iter().skip(skipped).cloned().collect() }
+    }
+
+    /// Waits up to `within` for pending writes.
+    pub fn close(&self, within: Duration) {
+        locked(&self.keeping).close(within);
+    }
+}
+
+/// Announces the newest entry number to the peers.
+async fn announce(mut newest: watch::Receiver<u64>, others: PeerSender) {
+    while newest.changed().await.is_ok() {
+        for pause in AGAIN {
+            // A newer number supersedes the remaining repeats.
+            if matches!(tokio::time::timeout(pause, newest.changed()).await, Ok(Ok(()))) {
+                newest.mark_changed();
+                break;
+            }
+            let number = *newest.borrow();
+            others.send(&PeerMessage::Newest(number));
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The bounded list of history entries. The same event for many groups becomes one entry, and a failure loop keeps only
+//! its first and last round, so that neither evicts the root cause.
+
+use std::collections::{BTreeMap, VecDeque};
+use systole_core::NodeName;
+use systole_protocol::HistoryEntry;
+use systole_protocol::text::{clean, several};
+
+/// The placeholder for the group name in a message.
+pub const GROUP: &str = "\u{fffc}";
+const KEPT: usize = 400;
+/// The longest sentence, in bytes.
+const TEXT: usize = 300;
+/// The same event of another group is merged into an entry within this time.
+const TOGETHER_MS: u64 = 5000;
+/// The same sentence within this time is a repetition.
+const AGAIN_MS: u64 = 60_000;
+
+/// The entries of this node, and the newest known entry number of each peer.
+#[derive(Debug, Default)]
+pub struct HistoryEntries {
+    pub entries: VecDeque<HistoryEntry>,
+    pub heard: BTreeMap<NodeName, u64>,
+    /// The group entries since the last other event, oldest first. Only these can be merged.
+    open: Vec<MergeableEntry>,
+}
+
+#[derive(Debug)]
+struct MergeableEntry {
+    number: u64,
+    last_ms: u64,
+    sentence: String,
+    groups: Vec<String>,
+    times: u32,
+}
+
+impl HistoryEntries {
+    /// Parses the history file, skipping damaged lines.
+    pub fn read(bytes: &[u8]) -> HistoryEntries {
+        let entries: VecDeque<HistoryEntry> =
+            bytes.split(|b| *b == b'\n').filter_map(|l| serde_json::from_slice(l).ok()).collect();
+        HistoryEntries {
+            heard: entries.back().map(|last| last.heard.clone()).unwrap_or_default(),
+            entries,
+            open: Vec::new(),
+        }
+    }
+
+    /// Serialises the entries as JSON lines.
+    pub fn text(&self) -> String {
+        let lines = self.entries.iter().filter_map(|entry| serde_json::to_string(entry).ok());
+        lines.map(|line| line + "\n").collect()
+    }
+
+    /// Returns the newest entry number, or 0.
+    pub fn newest(&self) -> u64 {
+        self.entries.back().map_or(0, |last| last.number)
+    }
+
+    /// Adds an event that concerns no group.
+    pub fn note(&mut self, at_ms: u64, text: &str) {
+        self.open.clear();
+        self.push(at_ms, text);
+    }
+
+    /// Adds an event of a group. `sentence` contains [`GROUP`] in place of the name.
+    pub fn note_of_group(&mut self, at_ms: u64, sentence: String, group: String) {
+        let oldest = self.entries.front().map_or(0, |first| first.number);
+        self.open
+            .retain(|open| open.number >= oldest && at_ms.abs_diff(open.last_ms) < AGAIN_MS && !open.groups.is_empty());
+        let before = self.open.iter().rposition(|open| open.sentence == sentence && open.groups.contains(&group));
+        let times = before.map_or(1, |at| self.open[at].times.saturating_add(1));
+        // The events of one group keep their order.
+        let mut later = self.open.iter().enumerate().rev().take_while(|(_, open)| !open.groups.contains(&group));
+        let alike = later.find(|(_, open)| {
+            open.sentence == sentence && open.times == times && at_ms.abs_diff(open.last_ms) < TOGETHER_MS
+        });
+        let at = alike.map_or(self.open.len(), |(at, _)| at);
+        if at == self.open.len() {
+            self.push(at_ms, "");
+            self.open.push(MergeableEntry {
+                number: self.newest(),
+                last_ms: at_ms,
+                sentence,
+                groups: Vec::new(),
+                times,
+            });
+        }
+        if let Some(before) = before
+            && times > 2
+        {
+            self.open[before].groups.retain(|other| *other != group);
+            self.rewrite(before);
+        }
+        self.open[at].groups.push(group);
+        self.open[at].last_ms = at_ms;
+        self.rewrite(at);
+    }
+
+    fn rewrite(&mut self, open: usize) {
+        let MergeableEntry { number, sentence, groups, times, .. } = &self.open[open];
+        let Some(at) = self.entries.iter().rposition(|entry| entry.number == *number) else { return };
+        if groups.is_empty() {
+            self.entries.remove(at);
+            return;
+        }
+        let text = clean(&sentence.replacen(GROUP, &several(groups.iter().map(String::as_str)), 1), TEXT);
+        self.entries[at].text = if *times > 2 { format!("{text} ({times} times so far)") } else { text };
+    }
+
+    fn push(&mut self, at_ms: u64, text: &str) {
+        // A power failure may lose entries. Using the clock keeps new numbers above those that the peers remember.
+        let number = (self.newest() + 1).max(at_ms / 1000);
+        self.entries.push_back(HistoryEntry { number, at_ms, text: clean(text, TEXT), heard: self.heard.clone() });
+        if self.entries.len() > KEPT {
+            self.entries.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_a_death(events: impl Iterator<Item = (u64, &'static str, u64)>) -> Vec<String> {
+        let mut book = HistoryEntries::default();
+        book.note(0, "a is dead");
+        events
+            .for_each(|(at_ms, what, group)| book.note_of_group(at_ms, format!("{GROUP} {what}"), format!("g{group}")));
+        HistoryEntries::read(book.text().as_bytes()).entries.into_iter().map(|entry| entry.text).collect()
+    }
+
+    #[test]
+    fn hundreds_of_groups_leave_the_cause_and_the_exception_in_sight() {
+        let events = (0..500).flat_map(|n| [(n, "starts", n), (n, if n == 7 { "fails" } else { "runs" }, n)]);
+        let (all, most) = ("g0 (and g1, g2 and 497 more) starts", "g0 (and g1, g2 and 496 more) runs");
+        assert_eq!(after_a_death(events.chain([(600, "runs", 7)])), ["a is dead", all, most, "g7 fails", "g7 runs"]);
+    }
+
+    #[test]
+    fn numbers_that_a_power_cut_lost_are_not_given_again() {
+        let mut book = HistoryEntries::default();
+        book.note(100_000, "on disk");
+        let mut next = HistoryEntries::read(book.text().as_bytes());
+        book.note(101_000, "heard by the other node, and lost");
+        next.note(130_000, "after the boot");
+        assert!(next.newest() > book.newest());
+    }
+
+    #[test]
+    fn a_loop_keeps_its_first_round_and_ends_as_it_stands() {
+        let events = (0..999).map(|n| (n * 5000, if n % 2 == 0 { "runs" } else { "fails" }, 1));
+        let told = ["a is dead", "g1 runs", "g1 fails", "g1 fails (499 times so far)", "g1 runs (500 times so far)"];
+        assert_eq!(after_a_death(events), told);
+    }
+}

@@ -1,0 +1,179 @@
+//! Persists the generation, the UUID and the peers' sequence numbers in the background. See `crate::state` for the
+//! files.
+
+use std::path::PathBuf;
+use std::time::Duration;
+use systole_core::{Generation, NodeName};
+use systole_drivers::work::TaskReport;
+use systole_host::state::peers::StoredPeer;
+use systole_host::state::{self, DiskDirectory, PersistentState, StateDisk, StateStore, WriterProcess};
+use systole_host::timer::FixedTimer;
+use systole_protocol::bridge::{LogLevel, StartupMessage};
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// The interval for retrying a failed write and for checking that the files still exist.
+const AGAIN: FixedTimer = FixedTimer::new("state-check", Duration::from_secs(30));
+/// A write that takes longer is reported as hung.
+const HANGS: Duration = Duration::from_secs(10);
+
+/// The handle to the writer task. Only the newest values are written.
+#[derive(Debug)]
+pub struct IdentityPersister<D = DiskDirectory> {
+    newest: watch::Sender<PersistentState>,
+    /// The writer, until [`IdentityPersister::begin`] starts it.
+    waiting: Option<(PersistTask<D>, watch::Receiver<PersistentState>)>,
+    task: Option<JoinHandle<()>>,
+}
+
+impl IdentityPersister<DiskDirectory> {
+    /// Creates the handle without writing. Stored peers that are not in ha.cf will be dropped.
+    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<DiskDirectory> {
+        IdentityPersister::on(DiskDirectory::new(&begin.state_dir), begin, notes)
+    }
+}
+
+impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
+    fn on(disk: D, begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> IdentityPersister<D> {
+        let known =
+            PersistentState { uuid: begin.life.0, generation: begin.life.1, peers: state::peers::StoredPeers::new() };
+        let (newest, values) = watch::channel(known);
+        let (place, nodes) = (begin.state_dir.clone(), begin.configuration.core.nodes.clone());
+        let store = StateStore::new(disk, WriterProcess::Hands);
+        let keeper = PersistTask { store, place, nodes, notes, told: None };
+        IdentityPersister { newest, waiting: Some((keeper, values)), task: None }
+    }
+
+    /// Starts the writer. The caller must hold the lock of the hands process.
+    pub fn begin(&mut self) {
+        if let Some((keeper, values)) = self.waiting.take() {
+            self.task = Some(tokio::spawn(keeper.run(values)));
+        }
+    }
+
+    /// Schedules a write of the generation.
+    pub fn remember(&self, generation: u64) {
+        self.newest.send_modify(|kept| kept.generation = kept.generation.max(Generation(generation)));
+    }
+
+    /// Schedules a write of a peer's sequence number.
+    pub fn remember_peer(&self, node: NodeName, heard: StoredPeer) {
+        self.newest.send_modify(|kept| state::peers::join(&mut kept.peers, [(node, heard)].into()));
+    }
+
+    /// Waits until everything is written or has failed, at most `within`.
+    pub async fn close(&mut self, within: Duration) {
+        // The writer ends when its channel does.
+        let last = self.newest.borrow().clone();
+        self.newest = watch::channel(last).0;
+        if let Some(task) = self.task.take() {
+            let _ = tokio::time::timeout(within, task).await;
+        }
+    }
+}
+
+#[derive(Debug)]
+struct PersistTask<D> {
+    store: StateStore<D>,
+    place: PathBuf,
+    nodes: Vec<NodeName>,
+    notes: UnboundedSender<TaskReport>,
+    /// The text of the open finding, if any.
+    told: Option<String>,
+}
+
+impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
+    async fn run(mut self, mut values: watch::Receiver<PersistentState>) {
+        // Check immediately, because the heart process may have failed to write at start-up.
+        let mut pause = Duration::ZERO;
+        let mut written: Option<PersistentState> = None;
+        loop {
+            let open = tokio::select! {
+                changed = values.changed() => changed.is_ok(),
+                () = tokio::time::sleep(pause) => true,
+            };
+            pause = AGAIN.get();
+            let newest = values.borrow_and_update().clone();
+            if !open && written.as_ref() == Some(&newest) {
+                return;
+            }
+            let again = written.as_ref() == Some(&newest);
+            written = self.persist(&newest, again).await.then_some(newest);
+            if !open {
+                return;
+            }
+        }
+    }
+
+    /// Returns true if everything is on disk. `again` means that it was before, so any write repairs an outside change.
+    async fn persist(&mut self, kept: &PersistentState, again: bool) -> bool {
+        let (store, nodes, wanted) = (self.store.clone(), self.nodes.clone(), kept.clone());
+        // Report a full disk before a write depends on it.
+        let mut work = tokio::task::spawn_blocking(move || {
+            let written = state::save(&store, &wanted, &nodes)?;
+            let room = store.has_room().map_err(state::SaveError::NoRoom);
+            room.map(|()| written)
+        });
+        let done = match tokio::time::timeout(HANGS, &mut work).await {
+            Ok(done) => done,
+            Err(_) => {
+                self.found(format!(
+                    "A write to {} hangs; the node keeps running. Check the disk.",
+                    self.place.display()
+                ));
+                work.await
+            }
+        };
+        let error = match done {
+            Ok(Ok(written)) => {
+                if again && !written.is_empty() {
+                    self.note(LogLevel::Warn, self.put_back(&written));
+                }
+                None
+            }
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(error) = &error {
+            self.found(self.complaint(error));
+        } else if self.told.take().is_some() {
+            self.note(LogLevel::Info, format!("{} can be written again; all state is saved.", self.place.display()));
+            let _ = self.notes.send(TaskReport::Resolved(FindingKind::StateDirectory.into()));
+        }
+        error.is_none()
+    }
+
+    fn found(&mut self, text: String) {
+        if self.told.as_ref() == Some(&text) {
+            return;
+        }
+        self.told = Some(text.clone());
+        let _ = self.notes.send(TaskReport::Found(Finding::new(FindingKind::StateDirectory, text)));
+    }
+
+    fn note(&self, level: LogLevel, text: String) {
+        let _ = self.notes.send(TaskReport::Log { level, text });
+    }
+
+    fn put_back(&self, names: &[&str]) -> String {
+        format!(
+            "Rewrote {} in {}: missing, damaged or out of date. Was the directory deleted or restored from a \
+             backup?",
+            names.join(", "),
+            self.place.display()
+        )
+    }
+
+    fn complaint(&self, error: &str) -> String {
+        format!(
+            "{error}. Free disk space or repair {}; the write will be retried. If the daemon restarts before \
+             then, Heartbeat peers may reject its packets, and it may accept replayed ones.",
+            self.place.display()
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,25 @@
+//! Saves since when each group has been running or down, for the next daemon. The file is in the run directory, so a
+//! boot resets it.
+
+use super::writer::StateFileWriter;
+use std::path::Path;
+use systole_core::observer::SavedPeriods;
+use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess};
+
+const FILE: &str = "periods";
+
+/// Reads the periods. A missing or damaged file only makes `status` say "at least".
+pub fn read(run_dir: &Path) -> Option<SavedPeriods> {
+    state::load_runtime(run_dir, FILE)
+}
+
+/// Starts the writer. Failures are not reported, because losing the file does little harm.
+pub fn keeping(run_dir: &Path) -> StateFileWriter {
+    let store = StateStore::new(DiskDirectory::until_boot(run_dir), WriterProcess::Hands);
+    StateFileWriter::start(
+        store,
+        FILE,
+        "cannot save the uptime of the groups",
+        tokio::sync::mpsc::unbounded_channel().0,
+    )
+}

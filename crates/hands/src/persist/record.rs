@@ -1,0 +1,203 @@
+//! Writes the recording to rotating files in one directory. The heart process decides when a new file begins.
+
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, channel, sync_channel};
+use std::time::{Duration, Instant};
+use systole_drivers::work::TaskReport;
+use systole_host::rate_limit::ReportOnce;
+use systole_protocol::bridge::LogLevel;
+use systole_protocol::{Finding, FindingKind};
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Lines that wait for the disk; more are dropped and counted.
+const QUEUE: usize = 512;
+const STACK: usize = 128 * 1024;
+/// The target size of one write, in bytes.
+const BATCH: usize = 64 * 1024;
+/// Old files are deleted to keep within this number of files and bytes, the new file included (heart ends a file
+/// at 16 MiB).
+const FILES: usize = 32;
+const BYTES: u64 = 48 << 20;
+/// The retry interval on a full or broken disk.
+const AGAIN: Duration = Duration::from_secs(30);
+
+/// The handle to the writer thread.
+#[derive(Debug)]
+pub struct RecordingQueue {
+    queue: Option<SyncSender<Vec<u8>>>,
+    /// The number of lines lost since the last header. While it is non-zero, only a header is accepted.
+    lost: Arc<AtomicU64>,
+    asked: Option<Instant>,
+    ended: Receiver<()>,
+}
+
+impl RecordingQueue {
+    /// Starts the writer. Without a directory nothing is ever written.
+    pub fn start(directory: Option<PathBuf>, notes: UnboundedSender<TaskReport>) -> RecordingQueue {
+        let (end, ended) = channel();
+        let lost = Arc::new(AtomicU64::new(0));
+        let queue = directory.and_then(|directory| {
+            let (queue, lines) = sync_channel(QUEUE);
+            let writer = RecordingWriter {
+                directory,
+                file: None,
+                lost: Arc::clone(&lost),
+                notes: notes.clone(),
+                failing: ReportOnce::default(),
+            };
+            let run = move || {
+                writer.run(&lines);
+                drop(end);
+            };
+            match std::thread::Builder::new().name("record".into()).stack_size(STACK).spawn(run) {
+                Ok(_) => Some(queue),
+                Err(error) => {
+                    let text = format!(
+                        "cannot start the recording thread: {error}; the node keeps running without a recording"
+                    );
+                    let _ = notes.send(TaskReport::Log { level: LogLevel::Warn, text });
+                    None
+                }
+            }
+        });
+        RecordingQueue { queue, lost, asked: None, ended }
+    }
+
+    /// Queues a line, given without its newline. Never blocks. Returns the number of lost lines if a new file must be
+    /// requested.
+    pub fn take(&mut self, line: &[u8]) -> Option<u64> {
+        let queue = self.queue.as_ref()?;
+        let lost = self.lost.load(Ordering::Relaxed);
+        if lost == 0 || is_head(line) {
+            let mut owned = Vec::with_capacity(line.len() + 1);
+            owned.extend_from_slice(line);
+            owned.push(b'\n');
+            if queue.try_send(owned).is_ok() {
+                // Subtract instead of resetting, to keep losses that the writer adds concurrently.
+                self.lost.fetch_sub(lost, Ordering::Relaxed);
+                return None;
+            }
+        }
+        let lost = self.lost.fetch_add(1, Ordering::Relaxed) + 1;
+        if self.asked.is_some_and(|at| at.elapsed() < AGAIN) {
+            return None;
+        }
+        self.asked = Some(Instant::now());
+        Some(lost)
+    }
+
+    /// Waits until everything queued is written or has failed, at most `within`.
+    pub fn close(&mut self, within: Duration) {
+        if self.queue.take().is_some() {
+            let _ = self.ended.recv_timeout(within);
+        }
+    }
+}
+
+fn is_head(line: &[u8]) -> bool {
+    line.starts_with(b"{\"head\":")
+}
+
+struct RecordingWriter {
+    directory: PathBuf,
+    file: Option<File>,
+    lost: Arc<AtomicU64>,
+    notes: UnboundedSender<TaskReport>,
+    failing: ReportOnce,
+}
+
+impl RecordingWriter {
+    fn run(mut self, lines: &Receiver<Vec<u8>>) {
+        let mut held = None;
+        while let Some(mut batch) = held.take().or_else(|| lines.recv().ok()) {
+            let (begins, mut count) = (is_head(&batch), 1);
+            while batch.len() < BATCH {
+                match lines.try_recv() {
+                    Ok(line) if is_head(&line) => {
+                        held = Some(line);
+                        break;
+                    }
+                    Ok(line) => {
+                        batch.extend_from_slice(&line);
+                        count += 1;
+                    }
+                    Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
+                }
+            }
+            match self.write(begins, &batch) {
+                Ok(()) if begins && self.failing.ends() => {
+                    let _ = self.notes.send(TaskReport::Resolved(FindingKind::Recording.into()));
+                }
+                Ok(()) => {}
+                Err(error) => self.failed(&error, count),
+            }
+        }
+    }
+
+    fn write(&mut self, begins: bool, batch: &[u8]) -> io::Result<()> {
+        if begins {
+            self.file = None;
+            let (mut file, path) = create(&self.directory)?;
+            // Delete the file on failure: empty files would rotate out usable recordings.
+            file.write_all(batch).inspect_err(|_| drop(std::fs::remove_file(path)))?;
+            self.file = Some(file);
+            return Ok(());
+        }
+        // There is no file after a failure, and the lines that follow a gap could not be replayed.
+        self.file.as_mut().map_or(Ok(()), |file| file.write_all(batch))
+    }
+
+    fn failed(&mut self, error: &io::Error, count: u64) {
+        self.file = None;
+        self.lost.fetch_add(count, Ordering::Relaxed);
+        if self.failing.begins() {
+            let text = format!(
+                "Cannot write the recording in {}: {error}. The node keeps running. Free disk space, repair the \
+                 directory, or start without --record. Retrying every {} s.",
+                self.directory.display(),
+                AGAIN.as_secs()
+            );
+            let _ = self
+                .notes
+                .send(TaskReport::Found(Finding { remark: true, ..Finding::new(FindingKind::Recording, text) }));
+        }
+    }
+}
+
+/// Deletes the oldest files and creates the next. Only root may read it, because it describes the cluster's services.
+fn create(directory: &Path) -> io::Result<(File, PathBuf)> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    let mut files = found(directory)?;
+    let number = files.last().map_or(1, |(number, ..)| number + 1);
+    let mut bytes: u64 = files.iter().map(|(_, bytes, _)| bytes).sum();
+    while files.len() >= FILES || bytes > BYTES {
+        let (_, size, path) = files.remove(0);
+        std::fs::remove_file(path)?;
+        bytes -= size;
+    }
+    let path = directory.join(format!("{number:08}.jsonl"));
+    Ok((OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?, path))
+}
+
+/// The files of the recording, oldest first: number, size, path.
+fn found(directory: &Path) -> io::Result<Vec<(u64, u64, PathBuf)>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let path = entry?.path();
+        let number =
+            path.extension().filter(|e| *e == "jsonl").and(path.file_stem()).and_then(|s| s.to_str()?.parse().ok());
+        if let Some(number) = number {
+            files.push((number, path.symlink_metadata()?.len(), path));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,50 @@
+//! Persists the quorum rule and the write grants. The core acts on them only after the write is confirmed.
+
+use super::writer::StateFileWriter;
+use systole_core::replica::grant::GrantRecord;
+use systole_core::{GroupId, Input, QuorumRecord};
+use systole_drivers::work::TaskReport;
+use systole_host::state::{DiskDirectory, StateStore, WriterProcess, grants, rule};
+use systole_protocol::bridge::StartupMessage;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// The writers of the state files `rule` and `rights`.
+#[derive(Debug)]
+pub struct QuorumFiles {
+    /// `None` without a witness or third node.
+    rule: Option<StateFileWriter>,
+    /// `None` without replicas.
+    rights: Option<StateFileWriter>,
+}
+
+impl QuorumFiles {
+    /// Starts the writers that the configuration needs.
+    pub fn new(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) -> QuorumFiles {
+        let store = || StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+        let (keeping, core) =
+            (|file, lost| StateFileWriter::start(store(), file, lost, notes.clone()), &begin.configuration.core);
+        let copies = core.groups.iter().any(|group| group.replica.is_some());
+        QuorumFiles {
+            rule: (core.third.is_some())
+                .then(|| keeping(rule::RULE, "cannot save the quorum state, so quorum cannot be enabled or disabled")),
+            rights: copies.then(|| {
+                keeping(
+                    grants::RIGHTS,
+                    "cannot save which node has the current data, so this node cannot run without its replica",
+                )
+            }),
+        }
+    }
+
+    /// Persists the quorum rule, then confirms that to the core.
+    pub fn save_rule(&self, agreed: QuorumRecord) {
+        let Some(file) = &self.rule else { return };
+        file.save_then(move || rule::text(agreed), Some(TaskReport::Input(Input::RuleWritten { agreed })));
+    }
+
+    /// Persists the write grants, then confirms that to the core.
+    pub fn save_grants(&self, records: Vec<(GroupId, GrantRecord)>) {
+        let (Some(file), text) = (&self.rights, grants::text(&records)) else { return };
+        file.save_then(move || text, Some(TaskReport::Input(Input::GrantsWritten { records })));
+    }
+}

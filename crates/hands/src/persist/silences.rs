@@ -1,0 +1,65 @@
+//! Persists the daily heartbeat gap statistics of each peer in the background, and gives the core their weekly summary.
+
+use super::writer::StateFileWriter;
+use gaps::{DailyGaps, today};
+use std::time::Duration;
+use systole_core::{Input, NodeName, ObservedGaps};
+use systole_drivers::work::TaskReport;
+use systole_host::state::gaps::FILE;
+use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, gaps};
+use systole_protocol::bridge::StartupMessage;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// The statistics and their state file.
+#[derive(Debug)]
+pub struct GapStatistics {
+    book: DailyGaps,
+    nodes: Vec<NodeName>,
+    keepalive: Duration,
+    keeping: StateFileWriter,
+}
+
+impl GapStatistics {
+    /// Loads the statistics. A damaged or missing file counts as empty.
+    pub fn new(begin: &StartupMessage, notes: UnboundedSender<TaskReport>) -> GapStatistics {
+        let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
+        let nodes: Vec<NodeName> =
+            begin.configuration.core.nodes.iter().filter(|n| **n != begin.configuration.core.me).cloned().collect();
+        let keepalive = begin.configuration.core.timing.keepalive();
+        let book = match store.read(FILE) {
+            FileContent::Bytes(bytes) => {
+                let mut book = gaps::parse(&bytes, &nodes);
+                gaps::change_keepalive(&mut book, gaps::keepalive(&bytes).unwrap_or(keepalive), keepalive);
+                book
+            }
+            FileContent::Absent | FileContent::Unreadable(_) => DailyGaps::default(),
+        };
+        let lost = "cannot save the heartbeat statistics, so fast failure detection must relearn them after a restart";
+        GapStatistics { book, nodes, keepalive, keeping: StateFileWriter::start(store, FILE, lost, notes) }
+    }
+
+    /// Returns the weekly summary of each known peer, to initialise the core.
+    pub fn all(&self) -> Vec<Input> {
+        let today = today();
+        let of = |node: &NodeName| Input::Gaps { node: node.clone(), observed: gaps::week(&self.book, node, today) };
+        self.nodes.iter().filter(|node| self.book.contains_key(*node)).map(of).collect()
+    }
+
+    /// Adds an observation and returns the updated weekly summary.
+    pub fn add(&mut self, node: NodeName, observed: ObservedGaps) -> Option<Input> {
+        if !self.nodes.contains(&node) {
+            return None;
+        }
+        let today = today();
+        gaps::add(&mut self.book, &node, today, observed);
+        let text = gaps::keepalive_line(self.keepalive) + &gaps::text(&self.book);
+        self.keeping.save(|| text);
+        let observed = gaps::week(&self.book, &node, today);
+        Some(Input::Gaps { node, observed })
+    }
+
+    /// Waits up to `within` for pending writes.
+    pub fn close(&mut self, within: Duration) {
+        self.keeping.close(within);
+    }
+}

@@ -1,0 +1,305 @@
+//! The probe results for one service address, their exchange between nodes, and the finding for a failure.
+
+use super::ports::PORTS_MAX;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use systole_config::{AddressSpec, ResourceGroup};
+use systole_core::readiness::service::{
+    MISSES, ProbeSeries, ProvenTargets, ServiceResponse, ServiceResults, ServiceTarget,
+};
+use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_core::{GroupId, NodeName};
+use systole_protocol::time::ms;
+use systole_protocol::{Finding, FindingKey, ProbeMessage, ProbeOutcome, ProbedAddress};
+use tokio::time::Instant;
+
+/// The result by which a standby reports that it has lost its own address in the service's subnet.
+const OWN_ADDRESS_LOST: (ServiceTarget, ServiceResponse) = (ServiceTarget::Address, ServiceResponse::Unsent);
+
+/// The state of the service probe for one service address.
+#[derive(Debug)]
+pub struct ServiceAddress {
+    pub group: GroupId,
+    key: String,
+    /// The name of the group in findings.
+    label: String,
+    pub fingerprint: GroupId,
+    pub spec: AddressSpec,
+    pub proven: ProvenTargets,
+    /// Whether the address has ever answered a probe from this node. `proven` also includes the results of peers.
+    pub has_probed: bool,
+    /// The time that the group's services have for their start.
+    pub start_timeout: Duration,
+    /// `None` while the group moves, is down or is in maintenance.
+    pub run: Option<ServicePeriod>,
+    /// The last `Ports` message. It may arrive before this node's next round sees the move.
+    request: Option<(NodeName, u64, BTreeSet<u16>)>,
+    /// Whether a peer has sent a probe message. Older versions neither probe nor list their ports.
+    peer_takes_part: bool,
+    /// The round of the next probe, or on the active node of the next message.
+    pub due: u64,
+}
+
+/// A period in which the group runs on one node without interruption.
+#[derive(Debug)]
+pub struct ServicePeriod {
+    pub active: NodeName,
+    pub length: Duration,
+    id: u64,
+    series: ProbeSeries,
+    /// The results by standby. The active node has those of its peers, and a standby has its own.
+    views: BTreeMap<NodeName, StandbyResults>,
+}
+
+/// The latest results of one standby.
+#[derive(Debug)]
+struct StandbyResults {
+    results: ServiceResults,
+    neighbour: Option<IpAddr>,
+    at: Instant,
+}
+
+impl ServiceAddress {
+    /// Creates the state from what earlier incarnations have persisted.
+    pub fn new(
+        group: &ResourceGroup,
+        label: &str,
+        spec: AddressSpec,
+        proven: ProvenTargets,
+        has_probed: bool,
+    ) -> ServiceAddress {
+        ServiceAddress {
+            group: group.id,
+            key: group.key.clone(),
+            label: label.to_owned(),
+            fingerprint: super::store::fingerprint(group),
+            spec,
+            proven,
+            has_probed,
+            start_timeout: Duration::ZERO,
+            run: None,
+            request: None,
+            peer_takes_part: false,
+            due: 0,
+        }
+    }
+
+    /// Whether the address or any of its ports has answered a probe.
+    pub fn counts(&self) -> bool {
+        self.proven.targets().next().is_some()
+    }
+
+    /// Updates the active node and the group's uptime there. A move or a restart discards all results.
+    pub fn follow(&mut self, service: Option<(&NodeName, Duration)>) {
+        match (&mut self.run, service) {
+            (Some(run), Some((active, length))) if run.active == *active && run.length <= length => run.length = length,
+            (_, Some((active, length))) => {
+                let (id, series, views) = (RandomState::new().hash_one(0_u8), ProbeSeries::default(), BTreeMap::new());
+                (self.run, self.due) = (Some(ServicePeriod { active: active.clone(), length, id, series, views }), 0);
+            }
+            (_, None) => self.run = None,
+        }
+    }
+
+    /// Keeps the results for which `is_fresh` holds, given their prober and their age.
+    pub fn expire(&mut self, is_fresh: impl Fn(&NodeName, Duration) -> bool) {
+        if let Some(run) = &mut self.run {
+            run.views.retain(|prober, view| is_fresh(prober, view.at.elapsed()));
+        }
+    }
+
+    /// Returns the ports that have answered a probe.
+    pub fn proven_ports(&self) -> impl Iterator<Item = u16> {
+        self.proven.targets().filter_map(|target| match target {
+            ServiceTarget::Port(port) => Some(port),
+            ServiceTarget::Address => None,
+        })
+    }
+
+    /// Returns the proven ports, followed by `listening`, up to the limit.
+    fn ports_with(&self, listening: impl Iterator<Item = u16>) -> BTreeSet<u16> {
+        let mut ports = BTreeSet::new();
+        for port in self.proven_ports().chain(listening) {
+            if ports.len() < PORTS_MAX {
+                ports.insert(port);
+            }
+        }
+        ports
+    }
+
+    /// The active node's message to its peers.
+    pub fn announce(&self, listening: BTreeSet<u16>) -> Option<ProbeMessage> {
+        let ports = self.ports_with(listening.into_iter());
+        Some(ProbeMessage::Ports { ip: self.spec.ip, run: self.run.as_ref()?.id, ports })
+    }
+
+    /// Returns the proven ports and those that the active node lists.
+    pub fn ports_to_probe(&self) -> BTreeSet<u16> {
+        self.ports_with(self.request.iter().flat_map(|(_, _, ports)| ports).copied())
+    }
+
+    /// Returns the responses to record while this node has no address of its own in the subnet. They are empty if it
+    /// has never been able to probe, which is a supported set-up.
+    pub fn responses_without_own_address(&self) -> ServiceResults {
+        if !self.has_probed {
+            return ServiceResults::new();
+        }
+        let ports = self.proven_ports().map(|port| (ServiceTarget::Port(port), ServiceResponse::Unsent));
+        std::iter::once(OWN_ADDRESS_LOST).chain(ports).collect()
+    }
+
+    /// Handles a peer's list of ports, or its results.
+    pub fn receive(&mut self, from: &NodeName, message: ProbeMessage) {
+        self.peer_takes_part = true;
+        match message {
+            ProbeMessage::Ports { run, ports, .. } => {
+                let request = Some((from.clone(), run, ports));
+                if self.request != request {
+                    (self.request, self.due) = (request, 0);
+                }
+            }
+            ProbeMessage::Results { run, results, neighbour, .. } => {
+                if let Some(run) = self.run.as_mut().filter(|current| current.id == run) {
+                    self.proven.learn(&results, &run.active);
+                    run.views.insert(from.clone(), StandbyResults { results, neighbour, at: Instant::now() });
+                }
+            }
+        }
+    }
+
+    /// Records one probe by this node, unless `responses` is empty. Returns the message for the active node.
+    pub fn record(
+        &mut self,
+        me: &NodeName,
+        responses: &ServiceResults,
+        neighbour: Option<IpAddr>,
+    ) -> Option<ProbeMessage> {
+        if responses.is_empty() {
+            return None;
+        }
+        let run = self.run.as_mut()?;
+        run.series
+            .retain(|target| responses.iter().any(|(probed, _)| target == *probed || target == ServiceTarget::Address));
+        responses.iter().for_each(|(target, response)| run.series.record(*target, *response));
+        self.has_probed |= responses.contains(&(ServiceTarget::Address, ServiceResponse::Open));
+        let results = run.series.results();
+        self.proven.learn(&results, &run.active);
+        run.views.insert(me.clone(), StandbyResults { results: results.clone(), neighbour, at: Instant::now() });
+        let (_, id, _) = self.request.as_ref().filter(|(from, ..)| *from == run.active)?;
+        Some(ProbeMessage::Results { ip: self.spec.ip, run: *id, results, neighbour })
+    }
+
+    /// The longest run of failed probes among the targets that count.
+    pub fn misses(&self) -> u32 {
+        let of_run = |run: &ServicePeriod| self.proven.targets().map(|target| run.series.misses(target)).max();
+        self.run.as_ref().and_then(of_run).unwrap_or(0)
+    }
+
+    /// Whether probes have failed, but too few to confirm a failure.
+    pub fn is_suspect(&self) -> bool {
+        (1..MISSES).contains(&self.misses())
+    }
+
+    fn views(&self) -> impl Iterator<Item = (&NodeName, &StandbyResults)> {
+        self.run.iter().flat_map(|run| &run.views).filter(|(_, view)| !view.results.is_empty())
+    }
+
+    fn failures(&self) -> ServiceResults {
+        self.views().flat_map(|(_, view)| self.proven.failures(&view.results)).collect()
+    }
+
+    /// Does any port that counts still answer?
+    pub fn has_open_port(&self) -> bool {
+        let failures = self.failures();
+        self.proven_ports().any(|port| failures.iter().all(|(target, _)| *target != ServiceTarget::Port(port)))
+    }
+
+    /// Forgets the failing targets, and returns whether there were any.
+    pub fn forget_unreachable(&mut self) -> bool {
+        let failures = self.failures();
+        failures.iter().for_each(|(target, _)| self.proven.forget(*target));
+        if let Some(run) = &mut self.run {
+            // The operator accepts that a standby has no address in the subnet.
+            run.views.retain(|_, view| !view.results.contains(&OWN_ADDRESS_LOST));
+            if run.series.results().contains(&OWN_ADDRESS_LOST) {
+                self.has_probed = false;
+                run.series = ProbeSeries::default();
+            }
+        }
+        !failures.is_empty()
+    }
+
+    /// The ports that refuse a standby since the last move, each with the node on which it worked.
+    pub fn broken_by_move(&self) -> Vec<(u16, NodeName)> {
+        let Some(run) = &self.run else { return Vec::new() };
+        self.views().flat_map(|(_, view)| self.proven.broken_by_move(&view.results, &run.active)).collect()
+    }
+
+    /// Returns the worst result of any standby.
+    pub fn check(&self) -> Option<SafeguardCheck> {
+        if !self.counts() {
+            return None;
+        }
+        let judged = self.views().map(|(_, view)| (self.proven.health(&view.results), view));
+        let (health, view) = judged
+            .max_by_key(|(health, _)| (*health == SafeguardHealth::Failed, *health == SafeguardHealth::Unknown))?;
+        Some(SafeguardCheck::of_service(health, self.problem(), Some(ms(view.at.elapsed()))))
+    }
+
+    /// Returns the result for `systole drill`, or `None` if the address is not probed.
+    pub fn outcome(&self, me: &NodeName) -> Option<ProbedAddress> {
+        let active = self.run.as_ref().map(|run| run.active.clone());
+        let is_starting = self.run.as_ref().is_some_and(|run| run.length < self.start_timeout)
+            && self.failures().iter().all(|(_, response)| *response == ServiceResponse::Refused);
+        let outcome = match self.problem() {
+            Some(why) if is_starting => ProbeOutcome::NotOpenYet(why),
+            Some(why) => ProbeOutcome::Unreachable(why),
+            None if self.check().is_some_and(|check| check.is_healthy()) => ProbeOutcome::Reachable,
+            None => ProbeOutcome::Pending,
+        };
+        let is_probed = self.counts() && (self.peer_takes_part || active.as_ref() != Some(me));
+        is_probed.then(|| ProbedAddress { group: self.key.clone(), active, outcome })
+    }
+
+    /// Creates a finding for the address's group.
+    pub fn finding(&self, about: FindingKey, text: String) -> Finding {
+        Finding { group: Some(self.key.clone()), ..Finding::new(about, text) }
+    }
+
+    /// The first failure, with its cause and its fix.
+    pub fn problem(&self) -> Option<String> {
+        let (label, ip, active) = (&self.label, self.spec.ip, &self.run.as_ref()?.active);
+        let (prober, neighbour, (target, response)) = self
+            .views()
+            .find_map(|(prober, view)| Some((prober, view.neighbour, *self.proven.failures(&view.results).first()?)))?;
+        if (target, response) == OWN_ADDRESS_LOST {
+            return Some(format!(
+                "{prober} can no longer probe {label} on {active}: {prober} has lost its own IP address in that \
+                 subnet. Restore the address. If it was removed on purpose: systole cleanup {ip}"
+            ));
+        }
+        let ServiceTarget::Port(port) = target else {
+            let cause = match neighbour {
+                Some(host) => format!("{host} does answer, so check the switch port and the VLAN of {active}"),
+                None => format!(
+                    "no other host in that subnet answers either, so check the switch port and the VLAN of \
+                     {prober} first"
+                ),
+            };
+            return Some(format!("the service address {ip} on {active} does not answer {prober}; {cause}"));
+        };
+        let at = SocketAddr::new(ip, port);
+        let cause = match response {
+            ServiceResponse::Unsent => {
+                return Some(format!("{prober} cannot send its probe to {at}: check its outgoing firewall rules"));
+            }
+            ServiceResponse::Refused => "refuses connections; check where the service listens".to_owned(),
+            _ => format!("does not answer {prober}; check the firewall and the routes (ip rule) of {active}"),
+        };
+        Some(format!(
+            "clients may not reach {label} on {active}: {at} {cause}. If the port was closed on purpose: systole cleanup {ip}"
+        ))
+    }
+}

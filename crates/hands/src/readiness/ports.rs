@@ -1,0 +1,164 @@
+//! Finds the TCP ports of a group: those bound to its address, and the wildcard ports of its own processes. Unrelated
+//! listeners such as sshd also answer at a service address, and must be excluded.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use systole_drivers::executor::GroupRunner;
+use systole_host::machine::listening;
+use systole_host::machine::processes::ProcessStat;
+
+/// The most ports that are probed at one address.
+pub const PORTS_MAX: usize = 16;
+/// The start of the ephemeral ports, which differ after each start of a service.
+const EPHEMERAL: u16 = 32768;
+/// The shortest name that is matched as a prefix. Shorter ones match too many processes.
+const NAME_MIN: usize = 3;
+
+/// A service that runs here.
+#[derive(Debug)]
+pub struct RunningService {
+    word: String,
+    /// The name of its unit, script or agent.
+    name: String,
+    /// The time of its start action, in clock ticks since boot.
+    started: Option<RangeInclusive<u64>>,
+}
+
+impl RunningService {
+    /// Returns the services of a group that should be running on this node.
+    pub fn all_of(runner: &GroupRunner) -> impl Iterator<Item = RunningService> {
+        let running = runner.agents().filter(|(_, agent)| runner.is_held() || agent.is_warm());
+        running.map(|(at, agent)| RunningService {
+            word: agent.word.clone(),
+            name: agent.program_name(),
+            started: runner.memory().start_ticks.get(&at).cloned(),
+        })
+    }
+
+    fn evidence_for(&self, process: &CandidateProcess) -> Option<Ownership> {
+        let is_unit = |part: &str| {
+            let unit = part.strip_suffix(".service").and_then(|unit| unit.strip_prefix(self.name.as_str()));
+            unit.is_some_and(|instance| instance.is_empty() || instance.starts_with('@'))
+        };
+        let begins = |long: &str, short: &str| short.len() >= NAME_MIN && long.starts_with(short);
+        let named = begins(&process.name, &self.name) || begins(&self.name, &process.name);
+        let timed = self.started.as_ref().is_some_and(|ticks| ticks.contains(&process.started));
+        match (named, timed) {
+            _ if process.cgroup.split(['/', '\n']).any(is_unit) => Some(Ownership::Unit),
+            _ if !process.in_our_cgroup || process.name.starts_with("systole") => None,
+            (true, true) => Some(Ownership::NameAndStartTime),
+            (true, false) => Some(Ownership::Name),
+            (false, true) => Some(Ownership::StartTime),
+            (false, false) => None,
+        }
+    }
+}
+
+/// The evidence that a process belongs to a service, weakest first. Ancestry is no help, because daemons detach.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Ownership {
+    StartTime,
+    Name,
+    NameAndStartTime,
+    Unit,
+}
+
+#[derive(Debug)]
+struct CandidateProcess {
+    name: String,
+    cgroup: String,
+    in_our_cgroup: bool,
+    started: u64,
+}
+
+#[derive(Debug, Clone)]
+struct ListeningSocket {
+    at: SocketAddr,
+    socket: String,
+    /// The services with the best claim to it, as haresources spells them.
+    owners: BTreeSet<String>,
+    /// Whether the previous scan saw the socket too. This excludes short-lived ones, such as FTP data ports.
+    lasts: bool,
+}
+
+/// The listening sockets of this machine.
+#[derive(Debug, Clone, Default)]
+pub struct ListeningSockets(Vec<ListeningSocket>);
+
+impl ListeningSockets {
+    /// Reads /proc, which blocks. Processes are searched only if there is a new socket, or if `after_start`.
+    pub fn scan(&self, services: &[RunningService], after_start: bool) -> ListeningSockets {
+        let listener = |(at, inode): (SocketAddr, String)| {
+            let socket = format!("socket:[{inode}]");
+            let before = self.0.iter().find(|before| before.socket == socket);
+            let owners = before.map(|before| before.owners.clone()).unwrap_or_default();
+            ListeningSocket { at, socket, owners, lasts: after_start || before.is_some() }
+        };
+        let mut all: Vec<_> = listening::listeners().filter(|(at, _)| at.port() < EPHEMERAL).map(listener).collect();
+        if all.iter().any(|listener| after_start || !listener.lasts) {
+            let processes = processes(services);
+            for listener in &mut all {
+                let holders = processes.iter().filter(|(_, sockets)| sockets.contains(&listener.socket));
+                listener.owners = owners(services, &holders.map(|(process, _)| process).collect::<Vec<_>>());
+            }
+        }
+        ListeningSockets(all)
+    }
+
+    /// The ports of a group at one of its addresses. A socket that may be another group's, or has `monitor=off`, is left out.
+    pub fn ports(&self, runner: &GroupRunner, ip: IpAddr) -> BTreeSet<u16> {
+        let is_ours = |word: &String| runner.agents().any(|(_, agent)| agent.word == *word && agent.is_monitored());
+        let belongs = |ListeningSocket { at, owners, lasts, .. }: &&ListeningSocket| {
+            let is_wildcard = at.ip().is_unspecified() && (at.is_ipv6() || ip.is_ipv4());
+            *lasts && owners.iter().all(is_ours) && (at.ip() == ip || is_wildcard && !owners.is_empty())
+        };
+        self.0.iter().filter(belongs).map(|listener| listener.at.port()).collect()
+    }
+
+    /// The addresses at which a service of the group listens on that port.
+    pub fn places(&self, runner: &GroupRunner, port: u16) -> Vec<SocketAddr> {
+        let is_ours =
+            |listener: &&ListeningSocket| runner.agents().any(|(_, agent)| listener.owners.contains(&agent.word));
+        self.0.iter().filter(is_ours).map(|listener| listener.at).filter(|at| at.port() == port).collect()
+    }
+}
+
+/// The processes that may belong to one of the services, each with its sockets.
+fn processes(services: &[RunningService]) -> Vec<(CandidateProcess, BTreeSet<String>)> {
+    let read = |path: String| std::fs::read_to_string(path).unwrap_or_default().trim_end().to_owned();
+    let our_cgroup = read("/proc/self/cgroup".to_owned());
+    let of_service = |ProcessStat { pid, started, .. }| {
+        let (name, cgroup) = (read(format!("/proc/{pid}/comm")), read(format!("/proc/{pid}/cgroup")));
+        let process = CandidateProcess { name, in_our_cgroup: cgroup == our_cgroup, cgroup, started };
+        services.iter().find_map(|service| service.evidence_for(&process))?;
+        Some((process, listening::open_files(pid).collect()))
+    };
+    ProcessStat::all().into_iter().filter_map(of_service).collect()
+}
+
+fn owners(services: &[RunningService], holders: &[&CandidateProcess]) -> BTreeSet<String> {
+    let evidence = |service: &RunningService| holders.iter().filter_map(|process| service.evidence_for(process)).max();
+    let best = services.iter().filter_map(evidence).max();
+    services.iter().filter(|service| best.is_some() && evidence(service) == best).map(|s| s.word.clone()).collect()
+}
+
+#[cfg(test)]
+#[test]
+fn a_socket_belongs_to_the_service_with_the_best_evidence() {
+    let services = [("postgresql", None), ("nginx", Some(10..=20)), ("shop", Some(15..=30))]
+        .map(|(name, started)| RunningService { word: name.to_owned(), name: name.to_owned(), started });
+    for (name, unit, started, expected) in [
+        ("postgres", "postgresql@15-main", 17, &["postgresql"][..]),
+        ("nginx", "systoled", 17, &["nginx"]),
+        ("java", "systoled", 25, &["shop"]),
+        ("java", "systoled", 17, &["nginx", "shop"]),
+        ("sshd", "ssh", 17, &[]),
+        ("nginx", "nginx-exporter", 17, &[]),
+        ("sshd", "systoled", 3, &[]),
+    ] {
+        let cgroup = format!("0::/system.slice/{unit}.service");
+        let process = CandidateProcess { name: name.to_owned(), cgroup, in_our_cgroup: unit == "systoled", started };
+        assert_eq!(Vec::from_iter(owners(&services, &[&process])), expected, "{process:?}");
+    }
+}

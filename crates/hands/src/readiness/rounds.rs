@@ -1,0 +1,264 @@
+//! The periodic task that probes the services on peers and publishes the ports of local ones. It never delays a
+//! failover.
+
+use super::Readiness;
+use super::ports::{ListeningSockets, RunningService};
+use super::standby::StandbyChecks;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use systole_config::Configuration;
+use systole_core::readiness::service::{self, ServiceResponse, ServiceTarget};
+use systole_core::status::{GroupStatus, NodeStatus};
+use systole_core::{ClaimState, ClusterRequest, ClusterResponse, ClusterStatus, GroupId, Input, NodeName, NodeState};
+use systole_drivers::executor::GroupRunner;
+use systole_drivers::network::{CannotProbe, ServiceProbe};
+use systole_drivers::peer_messages::{PeerMessage, PeerSender};
+use systole_drivers::requests::HeartRequest;
+use systole_drivers::work::TaskReport;
+use systole_host::timer::FixedTimer;
+use systole_protocol::ProbeMessage;
+use tokio::sync::mpsc::Sender;
+use tokio::sync::oneshot;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep_until};
+
+const ROUND: FixedTimer = FixedTimer::new("readiness-round", service::ROUND);
+/// A healthy address is probed once in this many rounds, which stays below `ufw limit` (six connections in 30 s).
+const HEALTHY_ROUNDS: u32 = 4;
+/// Addresses in one round. Each may cost an ARP request, and switches limit those.
+const ADDRESSES: usize = 4;
+/// Each round requests a status from the heart process, so it is lengthened by one `ROUND` per this many groups.
+const GROUPS_PER_ROUND: usize = 100;
+/// Results expire when this many probes in a row are missing.
+const LIFETIME_PROBES: u32 = 3;
+/// For this long after a start, new ports are looked for in each round.
+const YOUNG: Duration = Duration::from_secs(10);
+/// The time that a started service has to open its ports, unless `start=` sets another.
+const LISTENS_WITHIN: Duration = Duration::from_secs(60);
+/// This many results with all their ports fit one datagram.
+const MESSAGES_PER_DATAGRAM: usize = 2;
+
+/// The state of the periodic task.
+pub struct ProbeRounds {
+    readiness: Readiness,
+    runners: BTreeMap<GroupId, Arc<GroupRunner>>,
+    heart: Sender<HeartRequest>,
+    services: Arc<BTreeSet<IpAddr>>,
+    keepalive: Duration,
+    length: Duration,
+    number: u64,
+    listeners: ListeningSockets,
+    standby: StandbyChecks,
+}
+
+impl ProbeRounds {
+    /// Chooses the length of a round from the number of groups.
+    pub fn new(
+        readiness: Readiness,
+        configuration: &Configuration,
+        runners: Vec<Arc<GroupRunner>>,
+        heart: Sender<HeartRequest>,
+    ) -> ProbeRounds {
+        let length = ROUND.get() * u32::try_from(1 + runners.len() / GROUPS_PER_ROUND).unwrap_or(1);
+        ProbeRounds {
+            readiness,
+            runners: runners.into_iter().map(|runner| (runner.id, runner)).collect(),
+            heart,
+            services: Arc::new(configuration.service_addresses().into_iter().collect()),
+            keepalive: configuration.core.timing.keepalive(),
+            length,
+            number: 0,
+            listeners: ListeningSockets::default(),
+            standby: StandbyChecks::new(length * HEALTHY_ROUNDS),
+        }
+    }
+
+    /// Runs rounds until the task is dropped.
+    pub async fn run(mut self) {
+        let mut began = Instant::now();
+        loop {
+            sleep_until(began + self.length).await;
+            (began, self.number) = (Instant::now(), self.number + 1);
+            let Some(status) = self.status().await else { continue };
+            self.follow(&status);
+            self.check_standby(&status);
+            let mut messages = self.probe(&status).await;
+            messages.extend(self.announce().await);
+            self.readiness.publish();
+            self.send(&status, &messages);
+        }
+    }
+
+    async fn status(&self) -> Option<Box<ClusterStatus>> {
+        let (reply, answer) = oneshot::channel();
+        self.heart
+            .send(HeartRequest { ask: ClusterRequest::Status, who: "the service probe".to_owned(), reply })
+            .await
+            .ok()?;
+        if let ClusterResponse::Status(status) = answer.await.ok()? { status.hands.then_some(status) } else { None }
+    }
+
+    /// Tells each address where its group runs.
+    fn follow(&self, status: &ClusterStatus) {
+        let cycle = u32::try_from(self.services.len().div_ceil(ADDRESSES)).unwrap_or(1).max(HEALTHY_ROUNDS);
+        let lifetime = self.length.max(service::ROUND) * cycle * LIFETIME_PROBES;
+        for (group, runner) in self.groups(status) {
+            let start_timeout =
+                runner.agents().map(|(_, agent)| agent.configured_start_limit().unwrap_or(LISTENS_WITHIN)).max();
+            for spec in runner.specs() {
+                if let Some(address) = self.readiness.evidence.lock().addresses.get_mut(&spec.ip) {
+                    address.start_timeout = start_timeout.unwrap_or(LISTENS_WITHIN);
+                    address.follow(steady_service(group, status));
+                    address.expire(|prober, age| age < lifetime && active_node(status, prober).is_some());
+                }
+            }
+        }
+    }
+
+    fn groups<'a>(&self, status: &'a ClusterStatus) -> Vec<(&'a GroupStatus, Arc<GroupRunner>)> {
+        status.groups.iter().filter_map(|group| Some((group, Arc::clone(self.runners.get(&group.group)?)))).collect()
+    }
+
+    fn check_standby(&mut self, status: &ClusterStatus) {
+        let is_standby = |group: &GroupStatus| {
+            let may_run_here = group.only_on.is_empty() || group.only_on.contains(&status.node);
+            may_run_here && group.here == ClaimState::Idle && !is_maintained(group, status)
+        };
+        let groups = self.groups(status).into_iter().map(|(group, runner)| (runner, is_standby(group)));
+        let groups: Vec<_> = groups.collect();
+        let ports = |runner: &GroupRunner| {
+            let evidence = self.readiness.evidence.lock();
+            let addresses = evidence.addresses.values().filter(|address| address.group == runner.id);
+            addresses
+                .flat_map(|address| address.proven_ports().map(|port| SocketAddr::new(address.spec.ip, port)))
+                .collect()
+        };
+        let standby = self.standby.round(&groups, ports);
+        self.readiness.evidence.lock().standby = standby;
+    }
+
+    /// The addresses whose turn it is, among those that this node serves (`here`) or that its peers do.
+    fn due(&self, here: bool) -> Vec<IpAddr> {
+        let evidence = self.readiness.evidence.lock();
+        let mut due: Vec<_> = evidence.addresses.values().filter(|address| address.due <= self.number).collect();
+        due.retain(|address| address.run.as_ref().is_some_and(|run| (run.active == self.readiness.me) == here));
+        due.sort_by_key(|address| (!address.is_suspect(), address.due));
+        due.iter().take(ADDRESSES).map(|address| address.spec.ip).collect()
+    }
+
+    fn next_turn(&self, soon: bool) -> u64 {
+        self.number + if soon { 1 } else { u64::from(HEALTHY_ROUNDS) }
+    }
+
+    /// Probes the due addresses that run on peers, and returns the results to send.
+    async fn probe(&self, status: &ClusterStatus) -> Vec<ProbeMessage> {
+        // A peer whose heartbeats are late may be dead. That is a failover, and no fault of the service.
+        let late = self.keepalive * 2 + service::ROUND / 2;
+        let is_punctual = |peer: &&NodeStatus| peer.last_beat_ms.is_some_and(|ms| Duration::from_millis(ms) < late);
+        let mut probes = JoinSet::new();
+        for ip in self.due(false) {
+            let mut evidence = self.readiness.evidence.lock();
+            let Some(address) = evidence.addresses.get_mut(&ip) else { continue };
+            let peer = address.run.as_ref().and_then(|run| active_node(status, &run.active));
+            let Some(peer) = peer.filter(is_punctual) else { continue };
+            // A network whose heartbeats have stopped is reported as a dead link.
+            let is_dead = |name: &str| peer.links.iter().any(|link| !link.up && *link.link.0 == *name);
+            address.due = self.next_turn(false);
+            let probe = match ServiceProbe::of(&address.spec, &self.services) {
+                Ok(probe) if !is_dead(probe.interface()) => probe,
+                Err(CannotProbe::NoOwnAddress) => {
+                    probes.spawn(std::future::ready((ip, address.responses_without_own_address(), None)));
+                    continue;
+                }
+                Ok(_) | Err(CannotProbe::Unavailable) => continue,
+            };
+            let ports = address.ports_to_probe();
+            let has_missed = address.misses() > 0;
+            probes.spawn(async move {
+                let responses = probe.run(&ports).await;
+                let is_lost = has_missed && !responses.contains(&(ServiceTarget::Address, ServiceResponse::Open));
+                (ip, responses, if is_lost { probe.answering_neighbour().await } else { None })
+            });
+        }
+        let mut messages = Vec::new();
+        while let Some(Ok((ip, responses, neighbour))) = probes.join_next().await {
+            if let Some(address) = self.readiness.evidence.lock().addresses.get_mut(&ip) {
+                messages.extend(address.record(&self.readiness.me, &responses, neighbour));
+                address.due = address.due.min(self.next_turn(address.misses() > 0));
+            }
+        }
+        messages
+    }
+
+    /// Returns the port lists of the due addresses that run on this node.
+    async fn announce(&mut self) -> Vec<ProbeMessage> {
+        let due = self.due(true);
+        if !due.is_empty() {
+            let is_new = |ip| self.readiness.evidence.lock().addresses.get(ip).is_some_and(|address| address.due == 0);
+            let (before, after_start) = (self.listeners.clone(), due.iter().any(is_new));
+            let services: Vec<_> = self.runners.values().flat_map(|runner| RunningService::all_of(runner)).collect();
+            self.listeners = spawn_blocking(move || before.scan(&services, after_start)).await.unwrap_or_default();
+        }
+        let mut evidence = self.readiness.evidence.lock();
+        let announce = |ip: IpAddr| {
+            let address = evidence.addresses.get_mut(&ip)?;
+            let (runner, length) = (self.runners.get(&address.group)?, address.run.as_ref()?.length);
+            let broken = address.broken_by_move();
+            address.due = self.next_turn(length < YOUNG || !broken.is_empty());
+            for (port, worked_on) in broken {
+                self.fail_start(runner, SocketAddr::new(ip, port), &worked_on, length >= address.start_timeout);
+            }
+            address.announce(self.listeners.ports(runner, ip))
+        };
+        due.into_iter().filter_map(announce).collect()
+    }
+
+    /// Reports a port that refuses connections after a move as a failed start: at once if the service listens on
+    /// another address, otherwise after its start timeout.
+    fn fail_start(&self, runner: &GroupRunner, at: SocketAddr, worked_on: &NodeName, is_overdue: bool) {
+        let places = self.listeners.places(runner, at.port());
+        let is_right = |place: &SocketAddr| place.ip() == at.ip() || place.ip().is_unspecified();
+        let cause = match places.first() {
+            Some(place) if !places.iter().any(is_right) => format!("the service listens on {place} instead"),
+            _ if !is_overdue => return,
+            Some(_) => "check the firewall".to_owned(),
+            None => "the service does not listen on that port".to_owned(),
+        };
+        let why = format!("{at} refuses connections, although it answered on {worked_on}: {cause}");
+        let _ = self.readiness.reports.send(TaskReport::Input(Input::PortRefused { group: runner.id, why }));
+    }
+
+    fn send(&self, status: &ClusterStatus, messages: &[ProbeMessage]) {
+        // A peer without a version is a Heartbeat, or too old to ignore unknown messages.
+        let listens = |node: &&NodeStatus| !node.me && node.state == NodeState::Active && node.version.is_some();
+        for peer in status.nodes.iter().filter(listens) {
+            let peer = PeerSender { nodes: vec![peer.name.clone()], ..self.readiness.peers.clone() };
+            for chunk in messages.chunks(MESSAGES_PER_DATAGRAM) {
+                peer.send(&PeerMessage::Probe(chunk.to_vec()));
+            }
+        }
+    }
+}
+
+fn active_node<'a>(status: &'a ClusterStatus, name: &NodeName) -> Option<&'a NodeStatus> {
+    status.nodes.iter().find(|node| node.name == *name && node.state == NodeState::Active)
+}
+
+fn is_maintained(group: &GroupStatus, status: &ClusterStatus) -> bool {
+    status.maintenance.as_ref().is_some_and(|pause| pause.groups.is_empty() || pause.groups.contains(&group.key))
+}
+
+/// The one node that serves the group, and for how long it has.
+fn steady_service<'a>(group: &'a GroupStatus, status: &ClusterStatus) -> Option<(&'a NodeName, Duration)> {
+    if group.owners.len() != 1 || is_maintained(group, status) {
+        return None;
+    }
+    let period = group.period.as_ref()?;
+    let active = period.on.as_ref().filter(|node| group.serving(&status.node).any(|serving| serving == *node))?;
+    Some((active, Duration::from_millis(period.for_ms)))
+}
+
+#[cfg(test)]
+mod tests;

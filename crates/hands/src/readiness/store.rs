@@ -1,0 +1,85 @@
+//! The state file `ports`, which persists the targets that have answered a probe so that a restart hides no fault.
+
+use super::address::ServiceAddress;
+use crate::persist::writer::StateFileWriter;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+use systole_config::ResourceGroup;
+use systole_core::GroupId;
+use systole_core::readiness::service::ProvenTargets;
+use systole_drivers::work::TaskReport;
+use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
+use systole_protocol::bridge::LogLevel;
+use tokio::sync::mpsc::UnboundedSender;
+
+const FILE: &str = "ports";
+
+type Content = BTreeMap<IpAddr, StoredProbe>;
+
+/// The fingerprint of an address's group, its proven targets, and whether it has ever answered this node.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+struct StoredProbe(GroupId, ProvenTargets, #[serde(default)] bool);
+
+/// The file's content and its background writer.
+#[derive(Debug)]
+pub struct PortsFile {
+    content: Content,
+    store: StateStore<DiskDirectory>,
+    /// Started by the first change.
+    writer: Option<StateFileWriter>,
+    reports: UnboundedSender<TaskReport>,
+}
+
+/// A hash of a group's resources. A service that is taken out of haresources must not leave its ports behind.
+pub fn fingerprint(group: &ResourceGroup) -> GroupId {
+    GroupId::of_key(&group.resources.iter().map(|resource| resource.word.as_str()).collect::<Vec<_>>().join(" "))
+}
+
+impl PortsFile {
+    /// Reads the file. An unreadable one is logged and treated as empty.
+    pub fn open(state_dir: &Path, reports: UnboundedSender<TaskReport>) -> PortsFile {
+        let store = StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands);
+        let content = match store.read(FILE) {
+            FileContent::Absent => Some(Content::new()),
+            FileContent::Bytes(bytes) => grants::parse(&bytes),
+            FileContent::Unreadable(_) => None,
+        };
+        if content.is_none() {
+            let text =
+                format!("Cannot read the file {FILE} in the state directory; service ports will be detected again.");
+            let _ = reports.send(TaskReport::Log { level: LogLevel::Warn, text });
+        }
+        PortsFile { content: content.unwrap_or_default(), store, writer: None, reports }
+    }
+
+    /// Returns the proven targets of `ip` and whether it has answered this node, unless its group has changed.
+    pub fn proven(&self, ip: IpAddr, fingerprint: GroupId) -> (ProvenTargets, bool) {
+        match self.content.get(&ip) {
+            Some(StoredProbe(stored, proven, has_probed)) if *stored == fingerprint => (proven.clone(), *has_probed),
+            _ => (ProvenTargets::default(), false),
+        }
+    }
+
+    /// Writes the file if its content has changed.
+    pub fn save<'a>(&mut self, addresses: impl Iterator<Item = &'a ServiceAddress>) {
+        let entry = |address: &ServiceAddress| {
+            (address.spec.ip, StoredProbe(address.fingerprint, address.proven.clone(), address.has_probed))
+        };
+        let content: Content = addresses.filter(|address| address.counts()).map(entry).collect();
+        if content != self.content {
+            self.content.clone_from(&content);
+            let lost = "the list of service ports cannot be saved";
+            let start = || StateFileWriter::start(self.store.clone(), FILE, lost, self.reports.clone());
+            self.writer.get_or_insert_with(start).save(move || grants::text(&content));
+        }
+    }
+
+    /// Waits up to `within` for a pending write.
+    pub fn close(&mut self, within: Duration) {
+        if let Some(writer) = &mut self.writer {
+            writer.close(within);
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Switches the groups over to the peer, like `systole standby`, when logind announces a system shutdown.
+//!
+//! Unit ordering cannot achieve this. If our unit were ordered after its services, a script that calls `systemctl stop`
+//! would wait for the daemon while the daemon waits for the script (decisions/0026).
+
+use rustix::io::FdFlags;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::time::Duration;
+use systole_core::{ClusterRequest, GroupSelection};
+use systole_drivers::requests::HeartRequest;
+use tokio::sync::{mpsc, oneshot};
+use zbus::export::futures_core::Stream;
+use zbus::proxy::{CacheProperties, MethodFlags};
+use zbus::{Connection, OwnedFd, Proxy};
+
+/// The reconnect interval. D-Bus and logind may start later than the daemon, or be restarted.
+const AGAIN: Duration = Duration::from_secs(10);
+
+/// Hands over whenever a shutdown is announced. Where there is no logind, systemd stops us and the services at once.
+pub async fn hand_over(requests: mpsc::Sender<HeartRequest>) {
+    loop {
+        // Without a bus or logind nothing is announced; that is no fault.
+        let _ = listen(&requests).await;
+        tokio::time::sleep(AGAIN).await;
+    }
+}
+
+async fn listen(requests: &mpsc::Sender<HeartRequest>) -> zbus::Result<()> {
+    let bus = Connection::system().await?;
+    let logind = zbus::proxy::Builder::<Proxy<'_>>::new(&bus)
+        .destination("org.freedesktop.login1")
+        .path("/org/freedesktop/login1")
+        .interface("org.freedesktop.login1.Manager")
+        .cache_properties(CacheProperties::No)
+        .build()
+        .await?;
+    let mut announced = logind.receive_signal("PrepareForShutdown").await?;
+    let mut delay = delay(&logind).await?;
+    loop {
+        let signal = poll_fn(|cx| Pin::new(&mut announced).poll_next(cx)).await;
+        let Some(signal) = signal else {
+            return Err(zbus::Error::Failure("the D-Bus connection was closed".to_owned()));
+        };
+        if signal.body().deserialize::<bool>()? {
+            let (reply, answer) = oneshot::channel();
+            let who = "logind (system shutdown)".to_owned();
+            let request = HeartRequest { ask: ClusterRequest::Standby { which: GroupSelection::All }, who, reply };
+            if requests.send(request).await.is_ok() {
+                // Refused or done: there is nothing more to wait for.
+                let _ = answer.await;
+            }
+            delay = None;
+        } else if delay.is_none() {
+            // The shutdown was called off.
+            delay = self::delay(&logind).await?;
+        }
+    }
+}
+
+/// Takes an inhibitor lock, which delays a shutdown by at most `InhibitDelayMaxSec` while it is open.
+async fn delay(logind: &Proxy<'_>) -> zbus::Result<Option<OwnedFd>> {
+    let words = ("shutdown", "Systole", "Moving services to the peer node", "delay");
+    // Do not auto-start logind: if it is not running, it announces no shutdown anyway.
+    let delay: Option<OwnedFd> = logind.call_with_flags("Inhibit", MethodFlags::NO_AUTO_START, &words).await?;
+    if let Some(delay) = &delay {
+        // A service that inherits it would hold up the next shutdown.
+        rustix::io::fcntl_setfd(delay, FdFlags::CLOEXEC).map_err(|e| zbus::Error::Failure(e.to_string()))?;
+    }
+    Ok(delay)
+}

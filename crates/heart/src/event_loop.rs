@@ -1,0 +1,389 @@
+//! The real-time event loop: wait, detect stalls, feed all input to the core, and execute its output.
+//!
+//! Nothing here may block, grow without bound, or fork (except to restart the hands process).
+
+mod address_renewal;
+mod batching;
+mod crash_goodbye;
+mod duplicates;
+mod hang;
+mod observing;
+mod receive;
+mod rekeying;
+mod relaying;
+mod requests;
+mod send;
+mod stalls;
+mod waiting;
+
+use crate::hands::HandsProcess;
+use crate::interfaces::InterfaceTracker;
+use crate::load::LoadAverage;
+use crate::pings::Pinger;
+use crate::recorder::{self, Recorder};
+use crate::rejects::Rejects;
+use crate::watchdog::WatchdogFeeder;
+use anyhow::Context;
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use systole_config::Configuration;
+use systole_core::observer::Observer;
+use systole_core::{Cluster, ClusterResponse, Input, Moment, NodeIdentity, Output, RequestId, Uuid};
+use systole_host::config_files::keys::NodeKeys;
+use systole_host::links::background::{BackgroundWork, WakeEvent};
+use systole_host::links::resolve::ResolverFallback;
+use systole_host::links::witness::{WitnessChannel, WitnessEndpoint};
+use systole_host::links::{LinkSet, LinkStateChange};
+use systole_protocol::bridge::{GroupRequest, LogLevel, ToHands};
+use systole_sys::netlink::NetlinkWatch;
+use systole_sys::notify::{SystemdMessage, SystemdNotifier};
+use systole_sys::signals::SignalPipe;
+use systole_sys::wait::{self, TimerFd};
+use systole_wire::WireSession;
+use waiting::EventSource;
+
+/// The time after the goodbye for the hands process to exit and serial links to drain.
+const EXIT_TIMEOUT_NS: u64 = 10_000_000_000;
+/// The id of the heart process's own requests to the core. The hands process never uses it.
+const OWN_ASK: RequestId = RequestId(u64::MAX);
+
+/// The core and all state of the event loop.
+pub struct Heart {
+    core: Cluster,
+    observer: Observer,
+    /// The earliest time to send the groups' periods to the hands process again.
+    periods_due_ns: u64,
+    /// The display name of each group, by key.
+    labels: BTreeMap<String, String>,
+    configuration: Configuration,
+    session: WireSession,
+    /// A key reload in progress.
+    new_keys: Option<BackgroundWork<NodeKeys, anyhow::Error>>,
+    media: LinkSet,
+    /// Whether frames wake this process.
+    batching: batching::ReceiveBatching,
+    pings: Pinger,
+    witness: Option<WitnessChannel>,
+    hands: HandsProcess,
+    signals: SignalPipe,
+    watch: NetlinkWatch,
+    links: InterfaceTracker,
+    /// Signals that background work has finished.
+    bell: WakeEvent,
+    timer: TimerFd,
+    load: LoadAverage,
+    rejects: Rejects,
+    recorder: Recorder,
+    notifier: Option<SystemdNotifier>,
+    /// The interval of systemd watchdog pings, and when the next one is due.
+    signs: Option<(u64, u64)>,
+    /// Restarts the machine when the loop hangs.
+    device: Option<WatchdogFeeder>,
+    ready: bool,
+    /// Link changes noticed while sending. The core gets them later in the same iteration.
+    changes: Vec<LinkStateChange>,
+    /// The timestamp of the input being processed.
+    moment_ns: u64,
+    /// When the core next needs a tick.
+    wake_ns: u64,
+    /// The time for which the timer is armed, or 0 after it has fired.
+    armed_ns: u64,
+    /// A wake-up that is later than this counts as a stall.
+    stall_ns: u64,
+    /// The renewal state of the service addresses.
+    keeping: address_renewal::AddressRenewal,
+    /// The goodbye that the hands process sends if this process crashes.
+    last_words: crash_goodbye::GoodbyeTracker,
+    /// Detects a hung hands process.
+    hang: hang::HangDetector,
+    /// Rate-limits messages between the hands processes of the nodes.
+    relay: relaying::RelayLimiter,
+    duplicates: duplicates::Duplicates,
+    /// The interfaces on which the hands process probes neighbours.
+    looks_on: Vec<String>,
+    /// The identity of this node in its messages.
+    uuid: Uuid,
+    /// The deadline for exiting, set once the goodbye has been sent.
+    farewell_ns: Option<u64>,
+    _lock: std::fs::File,
+}
+
+impl Heart {
+    /// Creates the core and the descriptors of the loop.
+    ///
+    /// # Errors
+    /// Fails if the kernel refuses an eventfd, a netlink socket or a timer.
+    pub fn new(
+        configuration: Configuration,
+        session: WireSession,
+        identity: NodeIdentity,
+        hands: HandsProcess,
+        signals: SignalPipe,
+        lock: std::fs::File,
+    ) -> anyhow::Result<Heart> {
+        let now_ns = wait::monotonic_ns();
+        let uuid = identity.uuid;
+        let bell = WakeEvent::new().context("cannot create an eventfd")?;
+        let recorder = Recorder::new(hands.is_recording(), &configuration.core, &identity, Moment(now_ns));
+        let core = Cluster::new(configuration.core.clone(), identity, Moment(now_ns));
+        let mut observer = Observer::new(&core, systole_protocol::VERSION);
+        observer.use_keys(session.keys().in_use());
+        let fallback = ResolverFallback::Stored(hands.state_dir().to_owned());
+        Ok(Heart {
+            recorder,
+            observer,
+            periods_due_ns: 0,
+            labels: systole_config::labels(&configuration.groups),
+            core,
+            media: LinkSet::new(&configuration, fallback.clone(), bell.clone()),
+            batching: batching::ReceiveBatching::new(configuration.core.timing.keepalive()),
+            pings: Pinger::new(&configuration.pings, &fallback),
+            witness: WitnessEndpoint::of(&configuration).map(|place| WitnessChannel::to(place, fallback)),
+            session,
+            new_keys: None,
+            hands,
+            signals,
+            watch: NetlinkWatch::links().context("cannot open a netlink socket")?,
+            links: InterfaceTracker::default(),
+            bell,
+            timer: TimerFd::new().context("cannot create a timer")?,
+            load: LoadAverage::open(),
+            rejects: Rejects::default(),
+            notifier: SystemdNotifier::from_environment().unwrap_or_default(),
+            signs: SystemdNotifier::watchdog()
+                .map(|span| (u64::try_from(span.as_nanos() / 4).unwrap_or(u64::MAX), now_ns)),
+            device: None,
+            ready: false,
+            changes: Vec::new(),
+            moment_ns: now_ns,
+            wake_ns: now_ns,
+            armed_ns: 0,
+            stall_ns: stalls::stall_ns(configuration.core.timing.deadtime()),
+            keeping: address_renewal::AddressRenewal::new(configuration.address_lifetime_s()),
+            last_words: crash_goodbye::GoodbyeTracker::default(),
+            hang: hang::HangDetector::new(configuration.address_lifetime_s(), now_ns),
+            relay: relaying::RelayLimiter::default(),
+            duplicates: duplicates::Duplicates::new(&configuration.core),
+            looks_on: Vec::new(),
+            uuid,
+            farewell_ns: None,
+            _lock: lock,
+            configuration,
+        })
+    }
+
+    /// Runs the loop until shutdown.
+    pub fn run(&mut self) -> ExitCode {
+        self.list_links();
+        self.device = WatchdogFeeder::open(&self.configuration, &mut self.hands);
+        loop {
+            let now_ns = wait::monotonic_ns();
+            let changes = self.media.open_due(now_ns);
+            self.media_changed(changes);
+            self.witness.iter_mut().for_each(|way| way.maintain(&self.bell, now_ns));
+            if self.hands_due_ns().is_some_and(|at| at <= now_ns) {
+                self.hands.start(now_ns);
+            }
+            if self.is_over(now_ns) {
+                if let Some(device) = self.device.take() {
+                    device.close();
+                }
+                return ExitCode::SUCCESS;
+            }
+            let ready = match self.wait(now_ns) {
+                Ok(ready) => ready,
+                Err(e) => {
+                    // The loop cannot continue. The hands process stops all resources when this process exits.
+                    eprintln!("systoled: cannot wait for events: {e}");
+                    return ExitCode::FAILURE;
+                }
+            };
+            self.turn(&ready);
+        }
+    }
+
+    /// Returns when to restart the hands process. It is never restarted after the goodbye.
+    fn hands_due_ns(&self) -> Option<u64> {
+        if self.farewell_ns.is_none() { self.hands.start_again_at_ns() } else { None }
+    }
+
+    fn turn(&mut self, ready: &[EventSource]) {
+        let now_ns = wait::monotonic_ns();
+        // Ping the watchdog first: after a pause of the host, systemd may be about to kill this process as hung.
+        self.ping_service_watchdog(now_ns);
+        let slept = self.detect_stall(now_ns);
+        if self.keeping.lapsed(now_ns) && self.core.entitled().next().is_some() {
+            self.feed(Input::AddressesExpired);
+        }
+        for source in ready {
+            match source {
+                // Re-arming the timer clears its readiness, so it need not be read.
+                EventSource::Timer => self.armed_ns = 0,
+                EventSource::Signals => self.handle_signals(),
+                EventSource::Kernel => self.handle_kernel_events(),
+                // Newly opened links are collected before the next wait.
+                EventSource::Background => {
+                    self.collect_interface_list();
+                    self.collect_keys();
+                }
+                EventSource::Hands => self.receive_hands(),
+                EventSource::Medium(index) => self.receive_links([*index], false),
+                EventSource::Unwatched => {
+                    self.receive_links(self.media.readable().map(|(index, _)| index).collect::<Vec<_>>(), true)
+                }
+                EventSource::Pings => self.receive_pings(),
+                EventSource::Witness => self.receive_witness(),
+            }
+        }
+        let changes = self.media.flush_all(now_ns);
+        self.media_changed(changes);
+        let changes = std::mem::take(&mut self.changes);
+        self.media_changed(changes);
+        for link in self.media.refused() {
+            self.feed(Input::Unreachable { link });
+        }
+        self.poll_serial_power();
+        // Every input also advances the core's clock, so a tick is needed only after a stall or when a timer is due.
+        if slept || wait::monotonic_ns() >= self.wake_ns {
+            self.feed(Input::Tick);
+        }
+        self.renew_addresses();
+        self.update_crash_goodbye();
+        self.supervise_hands(now_ns);
+        // Recording entries are buffered until here, so that they cost one write per iteration.
+        self.hands.write();
+        if let Some(device) = &mut self.device {
+            device.turned(now_ns);
+        }
+    }
+
+    fn ping_service_watchdog(&mut self, now_ns: u64) {
+        if let (Some(notifier), Some((every_ns, due_ns))) = (&self.notifier, &mut self.signs)
+            && now_ns >= *due_ns
+        {
+            *due_ns = now_ns.saturating_add(*every_ns);
+            // Nothing can be done here if systemd's queue is full.
+            let _ = notifier.send(&[SystemdMessage::Watchdog]);
+        }
+    }
+
+    /// Detects and reports a stall of this process, even within an iteration. The core gets the stall, then the queued
+    /// input, then a tick, so that it never mistakes a local stall for a silent peer.
+    fn detect_stall(&mut self, now_ns: u64) -> bool {
+        let late_ns = now_ns.saturating_sub(self.wake_ns);
+        let slept = late_ns > self.stall_ns;
+        if slept {
+            self.hang.stalled(now_ns);
+            self.feed(Input::Stalled { for_ms: late_ns.div_ceil(1_000_000) });
+        }
+        slept
+    }
+
+    /// Feeds one input to the core and executes all resulting output.
+    fn feed(&mut self, input: Input) {
+        self.feed_at(u64::MAX, input);
+    }
+
+    /// Feeds an input that arrived at `at_ns`, and executes all resulting output.
+    fn feed_at(&mut self, at_ns: u64, input: Input) {
+        let told = matches!(input, Input::Stalled { .. });
+        if !told && self.detect_stall(wait::monotonic_ns()) && input == Input::Tick {
+            // Skip the tick so that queued input comes first. The next iteration starts immediately.
+            return;
+        }
+        let now = Moment(at_ns.min(wait::monotonic_ns()).max(self.moment_ns));
+        self.moment_ns = now.0;
+        // Stop recording after the goodbye: nothing more is decided, and the hands process writes no more.
+        let recorder = if self.farewell_ns.is_none() { Some(&mut self.recorder) } else { None };
+        let mut turn = recorder.and_then(|recorder| recorder.begin(&self.core, &mut self.hands, now, &input));
+        let ended_before = self.farewell_ns.is_some();
+        self.core.handle(now, input);
+        self.observer.observe(&self.core);
+        loop {
+            let output = self.core.poll();
+            recorder::keep(&mut turn, &output);
+            match output {
+                Output::SleepUntil(moment) => {
+                    self.wake_ns = moment.0;
+                    break;
+                }
+                output => self.execute(output),
+            }
+        }
+        if let Some(turn) = turn {
+            self.recorder.end(&mut self.hands, turn);
+        }
+        self.save_periods();
+        self.report_safeguards();
+        if self.farewell_ns.is_some() && !ended_before {
+            // `End` must follow the recording entry of this input.
+            self.hands.queue(&ToHands::End);
+        }
+        self.hands.send();
+    }
+
+    fn execute(&mut self, output: Output) {
+        match output {
+            Output::Send(message) => self.send_message(&message),
+            Output::Run(job) => self.dispatch_job(job),
+            Output::Question(question) => self.forward_request(question),
+            Output::Report(event) => self.report_event(event),
+            Output::Answer { id: OWN_ASK, answer: ClusterResponse::Refused { why } } => {
+                self.hands.log(LogLevel::Warn, why)
+            }
+            Output::Answer { id: OWN_ASK, .. } => {}
+            Output::Answer { id, answer } => self.answer(id, answer),
+            Output::PersistGeneration { generation } => {
+                self.hands.queue(&ToHands::Remember { generation: generation.0 })
+            }
+            Output::PersistPeer { node, generation, sequence, unstopped } => {
+                self.hands.queue(&ToHands::RememberPeer { node, generation, sequence, unstopped });
+            }
+            Output::PersistGaps { node, observed } => self.hands.queue(&ToHands::RememberGaps { node, observed }),
+            Output::PersistMaintenance { pause } => {
+                self.hands.queue(&ToHands::RememberPause { pause });
+                // Maintenance changes the lifetime of the addresses.
+                self.keeping.renew();
+            }
+            Output::PersistRule { agreed } => self.hands.queue(&ToHands::RememberRule(agreed)),
+            Output::PersistGrants { records } => self.hands.queue(&ToHands::RememberRights(records)),
+            Output::Steer { group, steer } => {
+                self.hands.queue(&ToHands::GroupRequest(GroupRequest::Steer { group, steer }))
+            }
+            Output::Withhold { groups } => self.withhold(groups),
+            Output::Restart { since, lifetime_s } => {
+                self.leave_addresses(since, lifetime_s);
+                self.farewell_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
+            }
+            Output::Exit => {
+                self.farewell_ns = Some(wait::monotonic_ns() + EXIT_TIMEOUT_NS);
+            }
+            Output::SleepUntil(_) => {}
+        }
+    }
+
+    fn supervise_hands(&mut self, now_ns: u64) {
+        match self.hang.poll(self.hands.child(), now_ns) {
+            hang::LivenessAction::Wait => {}
+            hang::LivenessAction::Ask => self.hands.queue(&ToHands::Hello),
+            hang::LivenessAction::Hangs { for_ns } => {
+                self.hands.kill_hung(for_ns);
+                // Do not wait for its exit: a process blocked on a dead disk survives SIGKILL.
+                self.hands_gone();
+            }
+        }
+    }
+
+    fn media_changed(&mut self, changes: Vec<LinkStateChange>) {
+        for LinkStateChange { link, open, why } in changes {
+            self.feed(Input::LinkChanged { link, open, why });
+        }
+    }
+
+    /// Returns true after the goodbye, once the hands process has exited and the links have drained, or on timeout.
+    fn is_over(&mut self, now_ns: u64) -> bool {
+        let Some(limit_ns) = self.farewell_ns else { return false };
+        self.wake_ns = now_ns + 10_000_000;
+        (self.hands.reap() && self.media.is_flushed()) || now_ns >= limit_ns
+    }
+}

@@ -1,0 +1,62 @@
+//! Keeps the hands process supplied with a current goodbye, which it sends if this process crashes. See
+//! hands/src/final_heartbeat.rs.
+
+use super::Heart;
+use std::sync::Arc;
+use systole_core::{Beat, Cluster, Generation, Message, MessageBody, Sequence};
+use systole_protocol::bridge::ToHands;
+use systole_sys::wait;
+
+/// Tracks whether the stored goodbye is still valid. It inspects sent messages, because building a goodbye in each
+/// iteration would cost as much as a heartbeat.
+#[derive(Debug, Default)]
+pub struct GoodbyeTracker {
+    /// True if the hands process has no valid goodbye.
+    stale: bool,
+    /// The last heartbeat sent, and its generation.
+    beat: Option<(Option<Generation>, Arc<Beat>)>,
+    /// From this sequence number on, the goodbye's numbers are no longer far enough ahead.
+    until: Sequence,
+    /// The earliest time for the next update.
+    rests_until_ns: u64,
+}
+
+/// After an update, wait this multiple of its duration. A failover of a thousand groups changes the goodbye a thousand
+/// times, which is slow for both processes. With few groups the delay is negligible.
+const REST: u64 = 50;
+
+impl GoodbyeTracker {
+    /// Forces an update for a restarted hands process.
+    pub fn renew(&mut self) {
+        (self.stale, self.rests_until_ns) = (true, 0);
+    }
+
+    /// Checks whether a sent message invalidates the goodbye. Every relevant change is sent in a heartbeat immediately.
+    pub fn observe_sent(&mut self, message: &Message) {
+        self.stale |= message.sequence.is_some_and(|number| number >= self.until);
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
+        let same = |(life, old): &(Option<Generation>, Arc<Beat>)| {
+            *life == message.generation && old.claims == beat.claims && old.leaving == beat.leaving
+        };
+        self.stale |= !self.beat.as_ref().is_some_and(same);
+        self.beat = Some((message.generation, Arc::clone(beat)));
+    }
+}
+
+impl Heart {
+    /// Sends a new goodbye to the hands process if the stored one is stale.
+    pub(super) fn update_crash_goodbye(&mut self) {
+        let begun_ns = wait::monotonic_ns();
+        let rests = begun_ns < self.last_words.rests_until_ns;
+        if self.farewell_ns.is_some() || rests || !std::mem::take(&mut self.last_words.stale) {
+            return;
+        }
+        self.last_words.until = Sequence(self.core.newest_beat().0.saturating_add(Cluster::CRASH_NOTICE_VALID_FOR));
+        self.hands.queue(&ToHands::CrashGoodbye { messages: self.core.crash_notice(), life: self.session.id() });
+        let end_ns = wait::monotonic_ns();
+        self.last_words.rests_until_ns = end_ns + REST * (end_ns - begun_ns);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,142 @@
+//! Finds two machines that run under one node name, as a node and its clone do. They may share the UUID and the generation.
+//!
+//! One sender never acknowledges something newer in a heartbeat with a lower number. Delay and replay cannot produce such a pair of
+//! heartbeats, and neither can a node with several addresses.
+
+use super::Heart;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+use systole_core::{ClusterSettings, Generation, Message, MessageBody, NodeName, Sequence};
+use systole_protocol::bridge::ToHands;
+use systole_protocol::{Finding, FindingKey, FindingKind};
+
+/// More than one conflict is required, because a node that has lost its state contradicts its earlier heartbeats once.
+const CONFLICTS_NEEDED: u32 = 3;
+/// The finding ends after two deadtimes without a conflict, and no sooner than this.
+const QUIET_MIN: Duration = Duration::from_secs(5);
+const ADDRESSES_MAX: usize = 4;
+
+type Number = (Generation, Sequence);
+
+#[derive(Debug, Clone, Copy)]
+struct HeartbeatSample {
+    number: Number,
+    /// The heartbeat of the reference node that this one acknowledges.
+    acknowledges: Number,
+    from: Option<IpAddr>,
+}
+
+/// The evidence about one name.
+#[derive(Debug, Default)]
+struct DuplicateEvidence {
+    /// The two heartbeats with the highest numbers that differ in what they acknowledge, the older one first. Two machines may
+    /// send in step, so the last one alone is not enough.
+    highest: [Option<HeartbeatSample>; 2],
+    /// The acknowledgement in the last counted conflict. A replay of that conflict cannot exceed it.
+    counted: Option<Number>,
+    conflicts: u32,
+    last_conflict_ns: u64,
+    addresses: BTreeSet<IpAddr>,
+}
+
+impl DuplicateEvidence {
+    /// True when this heartbeat completes the proof.
+    fn add(&mut self, new: HeartbeatSample, now_ns: u64) -> bool {
+        let conflicts = |known: &HeartbeatSample| new.number < known.number && new.acknowledges > known.acknowledges;
+        let is_fresh = Some(new.acknowledges) > self.counted;
+        let conflict = if is_fresh { self.highest.into_iter().flatten().find(conflicts) } else { None };
+        let Some(other) = conflict else {
+            match self.highest[1] {
+                Some(last) if new.number <= last.number => {}
+                Some(last) if new.acknowledges == last.acknowledges => self.highest[1] = Some(new),
+                last => self.highest = [last, Some(new)],
+            }
+            return false;
+        };
+        self.highest = [None, None];
+        (self.counted, self.last_conflict_ns) = (Some(new.acknowledges), now_ns);
+        self.conflicts = self.conflicts.saturating_add(1);
+        let room = ADDRESSES_MAX.saturating_sub(self.addresses.len());
+        self.addresses.extend([new.from, other.from].into_iter().flatten().take(room));
+        self.conflicts == CONFLICTS_NEEDED
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Duplicates {
+    /// By name: the reference node, whose acknowledged heartbeats serve as a clock, and the evidence.
+    nodes: BTreeMap<NodeName, (NodeName, DuplicateEvidence)>,
+    quiet: Duration,
+}
+
+impl Duplicates {
+    pub(super) fn new(settings: &ClusterSettings) -> Duplicates {
+        let entry = |node: &NodeName| {
+            let reference = [&settings.me].into_iter().chain(&settings.nodes).find(|other| *other != node)?;
+            Some((node.clone(), (reference.clone(), DuplicateEvidence::default())))
+        };
+        let quiet = settings.timing.deadtime().saturating_mul(2).max(QUIET_MIN);
+        Duplicates { nodes: settings.nodes.iter().filter_map(entry).collect(), quiet }
+    }
+
+    fn add(&mut self, message: &Message, from: Option<IpAddr>, now_ns: u64) -> Option<Finding> {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
+        let name = &message.from;
+        let (reference, evidence) = self.nodes.get_mut(name)?;
+        let heard = beat.acks.iter().find(|heard| heard.node == *reference)?;
+        let (number, acknowledges) = ((message.generation?, message.sequence?), (heard.generation, heard.sequence));
+        evidence.add(HeartbeatSample { number, acknowledges, from }, now_ns).then(|| {
+            let seen: String = evidence.addresses.iter().map(|address| format!(", from {address}")).collect();
+            let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the clone");
+            Finding::new(subject(name), text)
+        })
+    }
+}
+
+fn subject(node: &NodeName) -> FindingKey {
+    FindingKind::NodeName.of(node)
+}
+
+impl Heart {
+    /// Checks a message for a duplicate sender. Must be called for every authenticated message, received or sent.
+    pub(super) fn check_for_duplicate(&mut self, message: &Message, from: Option<IpAddr>) {
+        let now_ns = self.moment_ns;
+        if let Some(finding) = self.duplicates.add(message, from, now_ns) {
+            self.hands.found(finding);
+        }
+        for (node, (_, evidence)) in &mut self.duplicates.nodes {
+            let quiet = Duration::from_nanos(now_ns.saturating_sub(evidence.last_conflict_ns));
+            if evidence.conflicts == 0 || quiet < self.duplicates.quiet {
+                continue;
+            }
+            if evidence.conflicts >= CONFLICTS_NEEDED {
+                self.hands.queue(&ToHands::Resolved { about: subject(node) });
+            }
+            *evidence = DuplicateEvidence { counted: evidence.counted, ..DuplicateEvidence::default() };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_proof(heartbeats: impl IntoIterator<Item = (u64, u64)>) -> bool {
+        let (mut evidence, of) = (DuplicateEvidence::default(), |sequence| (Generation(1), Sequence(sequence)));
+        let heartbeat = |(number, heard)| HeartbeatSample { number: of(number), acknowledges: of(heard), from: None };
+        heartbeats.into_iter().map(heartbeat).any(|heartbeat| evidence.add(heartbeat, 0))
+    }
+
+    #[test]
+    fn two_senders_are_found_whichever_sends_first() {
+        assert!(is_proof((0..10).flat_map(|n| [(n, n), (5000 + n, n)])));
+        assert!(is_proof((0..10).flat_map(|n| [(5000 + n, n), (n, n)])));
+    }
+
+    #[test]
+    fn replay_and_lost_state_are_no_second_sender() {
+        assert!(!is_proof((0..100).flat_map(|n| [(5000 + n, 100 + n), (n, n), (5000 + n / 2, 100 + n / 2)])));
+        assert!(!is_proof((0..100).map(|n| (5000 + n, n)).chain((100..200).map(|n| (n, n)))));
+    }
+}

@@ -1,0 +1,63 @@
+//! Connects the core's observer to the loop: feeds it heartbeats, completes status responses, and saves the groups'
+//! periods.
+
+use super::Heart;
+use systole_core::{ClusterResponse, Event, Input, LinkName, RequestId};
+use systole_host::machine::new_session_id;
+use systole_protocol::bridge::ToHands;
+use systole_sys::wait;
+use systole_wire::ReceivedMessage;
+
+/// Periods go to hands at most this often: a thousand groups may change one after the other.
+const PAUSE_NS: u64 = 500_000_000;
+
+impl Heart {
+    pub(super) fn handle_message(
+        &mut self,
+        at_ns: u64,
+        link: LinkName,
+        ReceivedMessage { message, remarks, .. }: ReceivedMessage,
+    ) {
+        let remarked = remarks.map(|remarks| (message.clone(), remarks));
+        self.feed_at(at_ns, Input::Received { link, message });
+        if let Some((beat, remarks)) = remarked {
+            self.observer.receive(&self.core, &beat, remarks);
+        }
+    }
+
+    pub(super) fn answer(&mut self, id: RequestId, mut answer: ClusterResponse) {
+        if let ClusterResponse::Status(status) = &mut answer {
+            self.observer.complete(&self.core, status);
+            status.groups.iter_mut().for_each(|group| group.name = self.labels.get(&group.key).cloned());
+        }
+        self.hands.queue(&ToHands::Answer { id, answer });
+    }
+
+    pub(super) fn report_event(&mut self, event: Event) {
+        // The process may have been restored from a memory snapshot, and must not go on with nonces that it has used before.
+        if matches!(event, Event::GenerationRaised { .. }) {
+            self.session.renew_id(new_session_id());
+        }
+        self.hands.queue(&ToHands::Event { at_ms: wait::wall_ms(), event });
+    }
+
+    pub(super) fn report_safeguards(&mut self) {
+        if let Some(event) =
+            self.observer.changed_quorum(&self.core).or_else(|| self.observer.changed_replica(&self.core))
+        {
+            self.report_event(event);
+        }
+    }
+
+    /// Sends changed periods to be saved. Waits for `Ready`, because until then the previous daemon's periods have not
+    /// been read.
+    pub(super) fn save_periods(&mut self) {
+        if self.ready
+            && (self.moment_ns >= self.periods_due_ns || self.farewell_ns.is_some())
+            && let Some(periods) = self.observer.changed(&self.core)
+        {
+            self.periods_due_ns = self.moment_ns + PAUSE_NS;
+            self.hands.queue(&ToHands::RememberPeriods(periods));
+        }
+    }
+}

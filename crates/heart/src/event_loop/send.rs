@@ -1,0 +1,72 @@
+//! Sends the core's messages on every link. Each heartbeat also goes to the witness and triggers the pings.
+
+use super::Heart;
+use systole_core::{Message, MessageBody};
+use systole_host::links::serial_line::QueueClass;
+use systole_protocol::bridge::LogLevel;
+use systole_sys::wait;
+use systole_wire::{EncodeError, EncodedMessage, MessageStamp};
+
+impl Heart {
+    pub(super) fn send_message(&mut self, message: &Message) {
+        if self.must_fall_silent() {
+            return;
+        }
+        // Flush jobs first, so that they do not wait for signing and sending.
+        self.hands.send();
+        // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
+        self.last_words.observe_sent(message);
+        let newest = message.sequence == Some(self.core.newest_beat());
+        let is_beat = newest && matches!(message.body, MessageBody::Status { .. });
+        let load = self.load.line(wait::monotonic_ns());
+        let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load, ttl: self.ttl() };
+        if is_beat && let Err(why) = self.pings.send(self.session.keys(), stamp.sent_at_s, wait::monotonic_ns()) {
+            self.hands
+                .log(LogLevel::Warn, format!("cannot open an ICMP socket, so all ping nodes count as dead: {why}"));
+        }
+        if is_beat {
+            self.keeping.heartbeat_sent(wait::monotonic_ns());
+        }
+        let remarks = if is_beat { self.observer.remarks(&self.core) } else { None };
+        let weight = match message.body {
+            _ if is_beat => QueueClass::Beat,
+            // A legacy peer requests every sequence number that it misses, so this may be dropped only without one.
+            MessageBody::ReqNodes if self.core.all_peers_run_systole() => QueueClass::Droppable,
+            _ => QueueClass::Ordered,
+        };
+        let written = self.session.write(message, &stamp, remarks.as_ref(), self.media.has_serial_link());
+        let votes =
+            is_beat && matches!(&message.body, MessageBody::Status { beat: Some(beat), .. } if beat.vote.is_some());
+        if let (Some(way), Ok(written), true) = (&mut self.witness, &written, votes) {
+            way.send(&written.datagram);
+        }
+        self.send(written, weight);
+        self.check_for_duplicate(message, None);
+    }
+
+    pub(super) fn send(&mut self, written: Result<EncodedMessage, EncodeError>, weight: QueueClass) {
+        match written {
+            Ok(written) => {
+                self.batching.sent(written.steady);
+                // Deferred, because the core's output for another input is still being processed.
+                self.changes.extend(self.media.send(written, weight, wait::monotonic_ns()));
+            }
+            Err(e) => self.hands.log(LogLevel::Error, e.to_string()),
+        }
+    }
+
+    /// Returns true if this node must stop sending so that a peer takes over. Without the hands process its addresses
+    /// have expired, and only its heartbeats prevent a failover. This does not apply if running twice would damage
+    /// data, because services may still run here, nor with more than three nodes, where silence causes no failover.
+    fn must_fall_silent(&self) -> bool {
+        let core = &self.configuration.core;
+        (core.nodes.len() == 2 || core.third.is_some())
+            && self.farewell_ns.is_none()
+            && !core.groups.iter().any(|group| group.has_data)
+            && self.hang.is_missed(wait::monotonic_ns())
+    }
+
+    pub(super) fn ttl(&self) -> u32 {
+        u32::try_from(self.configuration.core.nodes.len()).unwrap_or(u32::MAX).saturating_add(1)
+    }
+}

@@ -1,0 +1,274 @@
+//! Starts and restarts the hands process and exchanges messages with it, without ever blocking.
+
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use systole_core::Generation;
+use systole_core::api::record::RecordingEntry;
+use systole_protocol::Finding;
+use systole_protocol::bridge::{self, LINE_MAX, LogLevel, StartupMessage, ToHands, ToHeart, take_lines};
+
+/// A child with this many unread bytes is considered hung, and is restarted.
+const UNREAD_MAX: usize = 8 << 20;
+/// The restart delay after an early exit, which prevents a tight crash loop.
+const PAUSE_NS: u64 = 1_000_000_000;
+/// The polling interval while waiting for a killed child to exit.
+const REAP_NS: u64 = 10_000_000;
+
+/// The child process and the buffers of the bridge.
+pub struct HandsProcess {
+    begin: StartupMessage,
+    child: Option<Child>,
+    socket: Option<UnixStream>,
+    outgoing: Vec<u8>,
+    /// True if `outgoing` contains more than recording entries.
+    urgent: bool,
+    incoming: Vec<u8>,
+    started_at_ns: u64,
+    /// The serial number of the current child.
+    life: u64,
+    start_again_at_ns: Option<u64>,
+    /// A message for the next child to log. Printing it here could block on a stopped terminal.
+    note: Option<String>,
+}
+
+/// The result of reading from the child.
+pub enum HandsInput {
+    Lines(Vec<ToHeart>),
+    /// The child has exited or sent a malformed message.
+    Gone,
+}
+
+impl HandsProcess {
+    /// Creates the handle without starting the child.
+    pub fn new(begin: StartupMessage) -> HandsProcess {
+        HandsProcess {
+            begin,
+            child: None,
+            socket: None,
+            outgoing: Vec::new(),
+            urgent: false,
+            incoming: Vec::new(),
+            started_at_ns: 0,
+            life: 0,
+            start_again_at_ns: None,
+            note: None,
+        }
+    }
+
+    /// Starts the child. After a failure, heartbeats continue and the start is retried.
+    pub fn start(&mut self, now_ns: u64) {
+        if !self.reap() {
+            // The killed child has not exited yet, so it may still hold the lock and run jobs.
+            self.start_again_at_ns = Some(now_ns + REAP_NS);
+            return;
+        }
+        self.started_at_ns = now_ns;
+        self.life += 1;
+        self.start_again_at_ns = None;
+        if let Err(e) = self.try_start() {
+            self.note = Some(format!("An earlier attempt to start the process that runs the resources failed: {e}."));
+            self.start_again_at_ns = Some(now_ns + PAUSE_NS);
+            return;
+        }
+        let begin = ToHands::Begin(Box::new(self.begin.clone()));
+        self.begin.again = true;
+        self.outgoing.clear();
+        self.incoming.clear();
+        self.queue(&begin);
+        if let Some(text) = self.note.take() {
+            self.log(LogLevel::Error, text);
+        }
+    }
+
+    fn try_start(&mut self) -> std::io::Result<()> {
+        let (ours, theirs) = systole_sys::spawn::bridge_pair()?;
+        ours.set_nonblocking(true)?;
+        // Use the same executable even if the file was replaced, so that both ends speak the same protocol. A separate
+        // process group keeps Ctrl-C from the child, so that the shutdown is orderly.
+        let child = Command::new("/proc/self/exe")
+            .arg0("systole")
+            .arg("hands")
+            .stdin(Stdio::from(theirs))
+            // Only the heart process may notify systemd. Services must not inherit that ability.
+            .env_remove("NOTIFY_SOCKET")
+            .env_remove("WATCHDOG_USEC")
+            .env_remove("WATCHDOG_PID")
+            .process_group(0)
+            .spawn()?;
+        self.child = Some(child);
+        self.socket = Some(ours);
+        Ok(())
+    }
+
+    /// Returns the state directory.
+    pub fn state_dir(&self) -> &Path {
+        &self.begin.state_dir
+    }
+
+    /// Returns true if recording is enabled.
+    pub fn is_recording(&self) -> bool {
+        self.begin.record.is_some()
+    }
+
+    /// Returns the socket to poll, if a child is connected.
+    pub fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.socket.as_ref().map(|s| s.as_fd())
+    }
+
+    /// Returns true if output is queued.
+    pub fn wants_to_write(&self) -> bool {
+        !self.outgoing.is_empty()
+    }
+
+    /// Returns when to start the next child, if one is needed.
+    pub fn start_again_at_ns(&self) -> Option<u64> {
+        self.start_again_at_ns
+    }
+
+    /// Queues a log line.
+    pub fn log(&mut self, level: LogLevel, text: String) {
+        self.queue(&ToHands::Log { level, text });
+    }
+
+    /// Reports a finding, which also survives restarts of the hands process.
+    pub fn found(&mut self, finding: Finding) {
+        self.queue(&ToHands::Found(finding));
+    }
+
+    /// Queues a message for the next [`HandsProcess::send`], so that all output for one input arrives together. Without a
+    /// child the message is dropped; the next child gets the current state instead.
+    pub fn queue(&mut self, line: &ToHands) {
+        // Keep the start-up message current for the next child.
+        match line {
+            ToHands::Remember { generation } => self.begin.life.1 = Generation(*generation),
+            ToHands::Keys { read: Ok(protection) } => self.begin.configuration.protection.clone_from(protection),
+            ToHands::Resolved { about } => self.begin.found.retain(|finding| finding.about != *about),
+            ToHands::Found(finding) => self.begin.found.push(finding.clone()),
+            _ => {}
+        }
+        if self.socket.is_none() {
+            return;
+        }
+        match serde_json::to_vec(line) {
+            Ok(mut bytes) => {
+                bytes.push(b'\n');
+                self.outgoing.extend_from_slice(&bytes);
+                self.urgent = true;
+            }
+            Err(e) => self.note = Some(format!("Cannot encode a message for the hands process: {e}.")),
+        }
+    }
+
+    /// Returns the serial number of the latest child, starting at 1.
+    pub fn life(&self) -> u64 {
+        self.life
+    }
+
+    /// Returns the serial number of the child, if one is connected.
+    pub fn child(&self) -> Option<u64> {
+        self.socket.as_ref().map(|_| self.life)
+    }
+
+    /// Kills a child that has not responded for `for_ns`.
+    pub fn kill_hung(&mut self, for_ns: u64) {
+        let seconds = for_ns / 1_000_000_000;
+        self.note = Some(format!("The process that runs the resources did not answer for {seconds} s and was killed."));
+        self.kill();
+    }
+
+    /// Returns the number of queued bytes, or `None` without a child.
+    pub fn unread(&self) -> Option<usize> {
+        self.socket.as_ref().map(|_| self.outgoing.len())
+    }
+
+    /// Queues a recording entry and returns its length. It is sent with the next message or at the end of the
+    /// iteration.
+    ///
+    /// # Errors
+    /// The line is too long; nothing was queued.
+    pub fn record(&mut self, entry: &RecordingEntry) -> std::io::Result<usize> {
+        let line = bridge::record_line(entry)?;
+        self.outgoing.extend_from_slice(&line);
+        Ok(line.len())
+    }
+
+    /// Flushes the queue, unless it contains only recording entries.
+    pub fn send(&mut self) {
+        if self.urgent {
+            self.write();
+        }
+    }
+
+    /// Writes as much as the socket accepts. Kills a child that has stopped reading.
+    pub fn write(&mut self) {
+        self.urgent = false;
+        let Some(socket) = &mut self.socket else { return };
+        while !self.outgoing.is_empty() {
+            match socket.write(&self.outgoing) {
+                Ok(n) => drop(self.outgoing.drain(..n)),
+                Err(e) if e.kind() == ErrorKind::WouldBlock => break,
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                // The reading side detects the child's exit.
+                Err(_) => self.outgoing.clear(),
+            }
+        }
+        if self.outgoing.len() > UNREAD_MAX {
+            self.note = Some("The process that runs the resources stopped reading its messages and was killed.".into());
+            self.kill();
+        }
+    }
+
+    /// Reads all available messages.
+    pub fn receive(&mut self) -> HandsInput {
+        let Some(socket) = &mut self.socket else { return HandsInput::Lines(Vec::new()) };
+        let mut chunk = [0_u8; 16 * 1024];
+        loop {
+            match socket.read(&mut chunk) {
+                Ok(0) => return HandsInput::Gone,
+                Ok(n) => self.incoming.extend_from_slice(chunk.get(..n).unwrap_or_default()),
+                Err(e) if e.kind() == ErrorKind::WouldBlock => break,
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(_) => return HandsInput::Gone,
+            }
+            if self.incoming.len() > LINE_MAX {
+                break;
+            }
+        }
+        take_lines(&mut self.incoming).map_or(HandsInput::Gone, HandsInput::Lines)
+    }
+
+    /// Disposes of a dead or broken child and schedules the restart.
+    pub fn gone(&mut self, now_ns: u64) {
+        self.kill();
+        self.socket = None;
+        let early = now_ns.saturating_sub(self.started_at_ns) < PAUSE_NS;
+        self.start_again_at_ns = Some(if early { now_ns + PAUSE_NS } else { now_ns });
+    }
+
+    /// Detaches the child, so that it can outlive this process.
+    pub fn detach(&mut self) {
+        self.child = None;
+    }
+
+    fn kill(&mut self) {
+        if let Some(child) = &mut self.child {
+            // Already gone is fine; it is reaped below or with the next SIGCHLD.
+            let _ = child.kill();
+        }
+        self.reap();
+    }
+
+    /// Reaps the child if it has exited. Returns true if no child remains.
+    pub fn reap(&mut self) -> bool {
+        if let Some(child) = &mut self.child
+            && matches!(child.try_wait(), Ok(Some(_)) | Err(_))
+        {
+            self.child = None;
+        }
+        self.child.is_none()
+    }
+}

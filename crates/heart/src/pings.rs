@@ -1,0 +1,191 @@
+//! Pings the hosts in `ping` and `ping_group` with each heartbeat, from one socket. The core decides when one is dead.
+
+use std::collections::VecDeque;
+use std::net::{IpAddr, Ipv4Addr};
+use std::os::fd::{AsFd, BorrowedFd};
+use systole_config::PingNode;
+use systole_core::NodeName;
+use systole_host::links::resolve::{HostLookup, ResolverFallback};
+use systole_host::rate_limit::ReportOnce;
+use systole_sys::icmp::EchoSocket;
+use systole_wire::{FieldError, FieldValue, Frame, KeyRing, encode_net};
+
+/// Only replies to this many recent rounds count. Older ones are too late or replayed.
+const ROUNDS: usize = 8;
+/// The most replies read at once.
+const BURST: usize = 128;
+/// A host name is resolved again after this long without a reply, because its address may have changed.
+const LOOK_AGAIN_NS: u64 = 60_000_000_000;
+/// The retry interval for a name that has never resolved, as during boot.
+const LOOK_SOON_NS: u64 = 2_000_000_000;
+
+/// The ICMP socket, the ping nodes and the recent requests.
+pub struct Pinger {
+    echo: Option<EchoSocket>,
+    /// Ensures that a failure to open the socket is reported once.
+    refused: ReportOnce,
+    targets: Vec<PingTarget>,
+    /// Number of the next request.
+    sequence: u16,
+    rounds: VecDeque<PingRound>,
+}
+
+struct PingTarget {
+    node: PingNode,
+    hosts: Vec<PingHost>,
+}
+
+struct PingHost {
+    name: String,
+    address: Option<Ipv4Addr>,
+    resolving: HostLookup,
+    fallback: ResolverFallback,
+    /// When to resolve the name again.
+    look_at_ns: u64,
+}
+
+/// The payloads sent with one heartbeat, one per target.
+struct PingRound {
+    sequence: u16,
+    frames: Vec<Vec<u8>>,
+}
+
+impl Pinger {
+    /// Creates the state. The socket is opened by the first send.
+    pub fn new(nodes: &[PingNode], fallback: &ResolverFallback) -> Pinger {
+        let host = |name: &String| PingHost {
+            name: name.clone(),
+            address: None,
+            resolving: HostLookup::Idle,
+            fallback: fallback.clone(),
+            look_at_ns: 0,
+        };
+        let target = |node: &PingNode| PingTarget { node: node.clone(), hosts: node.hosts.iter().map(host).collect() };
+        let targets = nodes.iter().map(target).collect();
+        Pinger { echo: None, refused: ReportOnce::default(), targets, sequence: 0, rounds: VecDeque::new() }
+    }
+
+    /// Returns the socket to poll, if it is open.
+    pub fn fd(&self) -> Option<BorrowedFd<'_>> {
+        self.echo.as_ref().map(AsFd::as_fd)
+    }
+
+    /// Pings every host. `sent_at_s` is Unix time in seconds.
+    ///
+    /// # Errors
+    /// Fails the first time that the socket cannot be opened. Later calls retry silently.
+    pub fn send(&mut self, keys: &KeyRing, sent_at_s: u64, now_ns: u64) -> std::io::Result<()> {
+        if self.targets.is_empty() {
+            return Ok(());
+        }
+        self.open()?;
+        let Some(echo) = &mut self.echo else { return Ok(()) };
+        let sequence = self.sequence;
+        self.sequence = sequence.wrapping_add(1);
+        let mut frames = Vec::with_capacity(self.targets.len());
+        for target in &mut self.targets {
+            // A validated name always encodes. A reply to an empty payload would be ignored.
+            let payload = frame(&target.node, sent_at_s).map(|f| encode_net(&f, keys)).unwrap_or_default();
+            for address in target.hosts.iter_mut().filter_map(|host| host.address(now_ns)) {
+                // A send error shows as a missing reply.
+                let _ = echo.send(address, sequence, &payload);
+            }
+            frames.push(payload);
+        }
+        self.rounds.truncate(ROUNDS - 1);
+        self.rounds.push_front(PingRound { sequence, frames });
+        Ok(())
+    }
+
+    /// Which ping nodes have answered, each once.
+    pub fn receive(&mut self, now_ns: u64) -> Vec<NodeName> {
+        let mut answered = Vec::new();
+        let Pinger { echo, targets, rounds, .. } = self;
+        for _ in 0..BURST {
+            let Some(socket) = echo else { break };
+            let reply = match socket.receive() {
+                Ok(Some(reply)) => reply,
+                Ok(None) => break,
+                Err(_) => {
+                    // Reopen the socket with the next heartbeat.
+                    *echo = None;
+                    break;
+                }
+            };
+            let heard = accept(rounds, targets, reply.from, reply.sequence, reply.payload);
+            let Some((target, host)) = heard else { continue };
+            host.look_at_ns = now_ns.saturating_add(LOOK_AGAIN_NS);
+            if !answered.contains(target) {
+                answered.push(target.clone());
+            }
+        }
+        answered
+    }
+
+    fn open(&mut self) -> std::io::Result<()> {
+        if self.echo.is_some() {
+            return Ok(());
+        }
+        // As Heartbeat: the low half of the process id.
+        let id = (std::process::id() & 0xffff) as u16;
+        match EchoSocket::open(id) {
+            Ok(echo) => {
+                self.echo = Some(echo);
+                self.refused.ends();
+                Ok(())
+            }
+            Err(_) if !self.refused.begins() => Ok(()),
+            Err(e) => Err(e),
+        }
+    }
+}
+
+impl PingHost {
+    /// Returns the last known address, and refreshes it in the background when due.
+    fn address(&mut self, now_ns: u64) -> Option<Ipv4Addr> {
+        if self.look_at_ns <= now_ns {
+            let found = self.resolving.address(&self.name, false, &self.fallback);
+            let over = !matches!(found, Ok(None));
+            if let Ok(Some(IpAddr::V4(address))) = found {
+                self.address = Some(address);
+            }
+            if over {
+                let pause_ns = if self.address.is_some() { LOOK_AGAIN_NS } else { LOOK_SOON_NS };
+                self.look_at_ns = now_ns.saturating_add(pause_ns);
+            }
+        }
+        self.address
+    }
+}
+
+/// Finds the ping node for a reply. The reply must echo a recent request exactly and come from a host that it was sent
+/// to. That rules out replays and makes parsing and authenticating it unnecessary.
+fn accept<'t>(
+    rounds: &VecDeque<PingRound>,
+    targets: &'t mut [PingTarget],
+    from: Ipv4Addr,
+    sequence: u16,
+    payload: &[u8],
+) -> Option<(&'t NodeName, &'t mut PingHost)> {
+    let round = rounds.iter().find(|round| round.sequence == sequence)?;
+    let at = round.frames.iter().position(|frame| !frame.is_empty() && frame == payload)?;
+    let PingTarget { node, hosts } = targets.get_mut(at)?;
+    let host = hosts.iter_mut().find(|host| host.address == Some(from))?;
+    Some((&node.name, host))
+}
+
+/// Builds the ping payload as Heartbeat does: a status message in the name of the ping node.
+fn frame(node: &PingNode, sent_at_s: u64) -> Result<Frame, FieldError> {
+    let mut frame = Frame::new();
+    let sent_at = format!("{sent_at_s:x}");
+    let info = if node.group { "ping_group" } else { "ping" };
+    let fields =
+        [("t", "NS_st"), ("st", "ping"), ("info", info), ("src", node.name.as_str()), ("ts", sent_at.as_str())];
+    for (name, value) in fields {
+        frame.push(name, FieldValue::Text(value.as_bytes()))?;
+    }
+    Ok(frame)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,112 @@
+//! Records the core's inputs and outputs, and decides when a new file begins. If enabled, it costs one copy and one
+//! JSON line per input. See hands/src/persist/record.rs for the files.
+
+use crate::hands::HandsProcess;
+use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::{Cluster, ClusterSettings, Input, Moment, NodeIdentity, Output};
+use systole_protocol::{Finding, FindingKind};
+use systole_sys::wait;
+
+/// The size limit of one file. The next file begins with a snapshot of the core.
+const SEGMENT_MAX: usize = 16 << 20;
+/// Entries are dropped and counted above this backlog on the bridge, because jobs and responses have priority.
+const UNREAD_MAX: usize = 1 << 20;
+
+/// The state of the current recording file.
+pub struct Recorder {
+    on: bool,
+    /// The origin for the first header, until that is sent.
+    start: Option<RecordingOrigin>,
+    /// True if the next entry must begin a new file.
+    afresh: bool,
+    lost: u64,
+    bytes: usize,
+    /// The serial number of the hands process that received the current header.
+    hands_life: u64,
+}
+
+impl Recorder {
+    /// Creates a recorder, which does nothing unless `on`.
+    pub fn new(on: bool, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) -> Recorder {
+        let origin = || RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
+        Recorder { on, start: on.then(origin), afresh: true, lost: 0, bytes: 0, hands_life: 0 }
+    }
+
+    /// Begins an entry, before the core handles the input. Returns `None` if the input is not recorded.
+    pub fn begin(
+        &mut self,
+        core: &Cluster,
+        hands: &mut HandsProcess,
+        at: Moment,
+        input: &Input,
+    ) -> Option<RecordedTurn> {
+        if !self.on {
+            return None;
+        }
+        let room = if self.afresh { UNREAD_MAX / 2 } else { UNREAD_MAX };
+        if hands.unread().is_none_or(|unread| unread > room) {
+            self.afresh = true;
+            self.lost += 1;
+            self.start = None;
+            return None;
+        }
+        if self.afresh || self.bytes > SEGMENT_MAX || self.hands_life != hands.life() {
+            self.head(core, hands);
+        }
+        self.on.then(|| RecordedTurn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
+    }
+
+    /// Sends the entry, after the core's last output.
+    pub fn end(&mut self, hands: &mut HandsProcess, turn: RecordedTurn) {
+        self.send(hands, &RecordingEntry::Turn(turn));
+    }
+
+    /// Starts a new file after the hands process has dropped `lost` lines.
+    pub fn again(&mut self, lost: u64) {
+        self.afresh = true;
+        self.lost += lost;
+    }
+
+    fn head(&mut self, core: &Cluster, hands: &mut HandsProcess) {
+        if self.lost > 0 && self.hands_life == hands.life() {
+            let why = format!("at least {} inputs were lost here; the recording continues in the next file", self.lost);
+            self.send(hands, &RecordingEntry::End { why });
+        }
+        let again = self.hands_life != 0 && self.hands_life != hands.life();
+        let middle = || {
+            // The count is a lower bound, because a previous hands process may have died with unwritten entries.
+            RecordingOrigin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
+        };
+        let origin = self.start.take().unwrap_or_else(middle);
+        let program = systole_protocol::VERSION.to_owned();
+        (self.afresh, self.lost, self.bytes, self.hands_life) = (false, 0, 0, hands.life());
+        self.send(
+            hands,
+            &RecordingEntry::Head(Box::new(RecordingHeader {
+                format: FORMAT,
+                program,
+                at_ms: wait::wall_ms(),
+                origin,
+            })),
+        );
+    }
+
+    fn send(&mut self, hands: &mut HandsProcess, entry: &RecordingEntry) {
+        match hands.record(entry) {
+            Ok(bytes) => self.bytes += bytes,
+            Err(why) => {
+                self.on = false;
+                let finding =
+                    Finding::new(FindingKind::Recording, format!("Recording stopped: {why}. The node keeps running."));
+                hands.found(Finding { remark: true, ..finding });
+            }
+        }
+    }
+}
+
+/// Adds an output to the entry, if one is being recorded.
+pub fn keep(turn: &mut Option<RecordedTurn>, output: &Output) {
+    if let Some(turn) = turn {
+        turn.outputs.push(output.clone());
+    }
+}

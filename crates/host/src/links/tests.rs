@@ -1,0 +1,37 @@
+//! Tests the state of a link that several media share.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use super::*;
+use rustix::event::{PollFd, PollFlags, poll};
+use std::net::Ipv4Addr;
+
+#[test]
+fn media_on_one_card_are_one_link_with_all_their_names() {
+    let mcast = |device: &str, last: u8| LinkConfig::Mcast {
+        device: device.into(),
+        group: Ipv4Addr::new(239, 255, 77, last),
+        port: 6941,
+        ttl: 0,
+        loopback: false,
+    };
+    let wanted = vec![mcast("lo", 1), mcast("lo", 2), mcast("no-such-card", 3), mcast("no-such-card", 4)];
+    let bell = WakeEvent::new().unwrap();
+    let configuration = Configuration { links: wanted, ..systole_drivers::testing::configuration(vec![]) };
+    let mut media = LinkSet::new(&configuration, super::ResolverFallback::Getent, bell.clone());
+    let mut changes = media.open_due(0);
+    while changes.len() < 4 {
+        // Other tests send signals to this process.
+        rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&bell, PollFlags::IN)], None)).unwrap();
+        bell.reset();
+        changes.extend(media.open_due(0));
+    }
+    let said = |link: &str| changes.iter().rfind(|change| *change.link.0 == *link).unwrap();
+    let both = "multicast on lo to 239.255.77.1, port 6941; multicast on lo to 239.255.77.2, port 6941";
+    assert_eq!((said("lo").open, said("lo").why.as_str()), (true, both));
+    let none = said("no-such-card");
+    assert!(!none.open && none.why.matches(" does not work: ").count() == 2, "{}", none.why);
+    // One of two that fails leaves the link open, and is named.
+    let change = media.failed(1, "gone".into());
+    assert_eq!((change.open, change.why), (true, format!("{both} does not work: gone")));
+    assert!(!media.failed(0, "gone too".into()).open);
+}

@@ -1,0 +1,106 @@
+//! The default directories and the command-line options that override them.
+
+use std::path::{Path, PathBuf};
+
+/// The configuration files.
+const FILES: [&str; 3] = ["ha.cf", "haresources", "authkeys"];
+/// Heartbeat's configuration directory, and the alias that Debian's packages and many tutorials use.
+const PLACES: [&str; 2] = ["/etc/ha.d", "/etc/heartbeat"];
+
+/// The default state directory, shared with Heartbeat.
+pub const STATE_DIR: &str = "/var/lib/heartbeat";
+/// The default run directory.
+pub const RUN_DIR: &str = "/run/systole";
+
+/// The directory options that every command accepts.
+#[derive(Debug, Clone)]
+pub struct Paths {
+    /// The directory of ha.cf, haresources and authkeys. `None` selects the default; see [`Paths::config`].
+    pub config_dir: Option<PathBuf>,
+    /// The directory of the state that survives a restart.
+    pub state_dir: PathBuf,
+    /// The directory of the control socket.
+    pub run_dir: PathBuf,
+}
+
+impl Paths {
+    /// Returns the effective configuration directory.
+    pub fn config(&self) -> PathBuf {
+        self.config_dir.clone().unwrap_or_else(|| in_force(PLACES.map(Path::new)).to_owned())
+    }
+
+    /// Returns the ignored files in the other default directory that differ from the effective ones.
+    pub fn unread(&self) -> Vec<PathBuf> {
+        if self.config_dir.is_some() { Vec::new() } else { unread(PLACES.map(Path::new)) }
+    }
+
+    /// Returns an error message if none of the configuration files exists.
+    pub fn missing_configuration(&self) -> Option<String> {
+        let place = self.config();
+        let text = format!("no configuration in {}: create ha.cf, haresources and authkeys first", place.display());
+        (!holds(&place)).then_some(text)
+    }
+
+    /// Returns the path of the control socket.
+    pub fn control(&self) -> PathBuf {
+        self.run_dir.join("control")
+    }
+}
+
+fn holds(place: &Path) -> bool {
+    FILES.iter().any(|name| place.join(name).exists())
+}
+
+/// Returns the directory that contains configuration files, preferring the first.
+fn in_force([first, second]: [&Path; 2]) -> &Path {
+    let second_counts = if holds(second) { !holds(first) } else { second.exists() && !first.exists() };
+    if second_counts { second } else { first }
+}
+
+fn unread(places: [&Path; 2]) -> Vec<PathBuf> {
+    let read = in_force(places);
+    let other = if read == places[0] { places[1] } else { places[0] };
+    // Comparing content also handles one directory being a symlink to the other.
+    let differs = |name: &str| match std::fs::read(other.join(name)) {
+        Ok(text) => std::fs::read(read.join(name)).map_or(true, |known| known != text),
+        Err(_) => false,
+    };
+    FILES.into_iter().filter(|name| differs(name)).map(|name| other.join(name)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn the_files_are_found_in_either_place_and_those_that_nobody_reads_are_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, debian) = (dir.path().join("ha.d"), dir.path().join("heartbeat"));
+        let places = [old.as_path(), debian.as_path()];
+        assert_eq!(in_force(places), old);
+        assert!(!holds(&old));
+
+        fs::create_dir(&debian).unwrap();
+        assert_eq!(in_force(places), debian);
+        // Another package may create ha.d with only scripts in it.
+        fs::create_dir_all(old.join("resource.d")).unwrap();
+        assert_eq!(in_force(places), old);
+        fs::write(debian.join("ha.cf"), "node a b\n").unwrap();
+        assert_eq!(in_force(places), debian);
+        assert!(unread(places).is_empty());
+
+        fs::write(old.join("ha.cf"), "node a b\n").unwrap();
+        assert_eq!(in_force(places), old);
+        assert!(unread(places).is_empty(), "the same text is no question");
+        fs::write(debian.join("ha.cf"), "node a c\n").unwrap();
+        fs::write(debian.join("authkeys"), "auth 1\n").unwrap();
+        assert_eq!(unread(places), [debian.join("ha.cf"), debian.join("authkeys")]);
+
+        fs::remove_dir_all(&debian).unwrap();
+        std::os::unix::fs::symlink("ha.d", &debian).unwrap();
+        assert_eq!(in_force(places), old);
+        assert!(unread(places).is_empty());
+    }
+}

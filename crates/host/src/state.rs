@@ -1,0 +1,173 @@
+//! The state directory, which holds what must survive a restart. All writes go through [`StateStore`], so that a power
+//! failure leaves each file either old or new. The heart process reads it before becoming real-time, and the hands
+//! process updates it.
+
+pub mod accepted;
+pub mod addresses;
+mod disk;
+pub mod fences;
+mod formats;
+pub mod gaps;
+pub mod grants;
+pub mod load;
+pub mod maintenance;
+pub mod peers;
+mod persist;
+pub mod rule;
+
+pub use disk::{DiskDirectory, StateDisk};
+pub use load::load;
+pub use persist::{PersistentState, save};
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Heartbeat's generation file.
+pub const GENERATION: &str = "hb_generation";
+/// Heartbeat's UUID file.
+pub const UUID: &str = "hb_uuid";
+/// A checksummed backup of the generation and the UUID. Heartbeat's two files have no checksum.
+pub const LIFE: &str = "life";
+/// The last sequence number received from each peer.
+pub const PEERS: &str = "peers";
+
+/// A failed write to the state directory.
+#[derive(Debug, thiserror::Error)]
+pub enum SaveError {
+    #[error("Cannot save generation {0}: {1}")]
+    Generation(u64, io::Error),
+    #[error("Cannot save the UUID of this node: {0}")]
+    Identity(io::Error),
+    #[error("Cannot save the sequence numbers of the peers: {0}")]
+    Peers(io::Error),
+    #[error("Cannot write to the state directory: {0}")]
+    NoRoom(io::Error),
+    #[error("Cannot save the last valid configuration as {0}: {1}")]
+    Configuration(PathBuf, io::Error),
+    #[error("{0}: {1}")]
+    File(&'static str, io::Error),
+}
+
+/// The process that writes. Each has its own temporary file, because a new heart process may overlap the previous hands
+/// process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriterProcess {
+    Heart,
+    Hands,
+    Command,
+}
+
+/// The result of reading a file.
+#[derive(Debug)]
+pub enum FileContent {
+    Absent,
+    Bytes(Vec<u8>),
+    Unreadable(io::Error),
+}
+
+/// Reads and replaces whole files of one directory.
+#[derive(Debug, Clone)]
+pub struct StateStore<D> {
+    disk: D,
+    writer: WriterProcess,
+}
+
+impl<D: StateDisk> StateStore<D> {
+    /// Creates a store for one writing process.
+    pub fn new(disk: D, writer: WriterProcess) -> StateStore<D> {
+        StateStore { disk, writer }
+    }
+
+    /// The content of a file.
+    pub fn read(&self, name: &str) -> FileContent {
+        // Retry once: the error may be transient, and an unreadable file gets replaced.
+        let read = self.disk.read(name).or_else(|error| match error.kind() {
+            ErrorKind::NotFound | ErrorKind::NotADirectory => Err(error),
+            _ => self.disk.read(name),
+        });
+        match read {
+            Ok(bytes) => FileContent::Bytes(bytes),
+            Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => FileContent::Absent,
+            Err(e) => FileContent::Unreadable(e),
+        }
+    }
+
+    /// Replaces a file atomically and durably.
+    ///
+    /// # Errors
+    /// Fails on an I/O error. The content must then be treated as not written, even though it may be.
+    pub fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        self.disk.make_directory()?;
+        // Retry with a new file, because a second fsync after a failed one proves nothing.
+        self.try_replace(name, bytes).or_else(|_| self.try_replace(name, bytes))
+    }
+
+    /// Checks that the file system has space and is writable.
+    ///
+    /// # Errors
+    pub fn has_room(&self) -> io::Result<()> {
+        self.disk.has_room()
+    }
+
+    /// Preserves a damaged file as `NAME.damaged`, replacing any earlier one, and returns that name. The original name
+    /// remains where possible.
+    ///
+    /// # Errors
+    /// Fails if the file can be neither linked nor renamed.
+    pub fn set_aside(&self, name: &str) -> io::Result<String> {
+        let aside = format!("{name}.damaged");
+        self.make_free(&aside)?;
+        // Rename what cannot be hard-linked, such as a directory.
+        self.disk.link(name, &aside).or_else(|_| self.disk.rename(name, &aside))?;
+        Ok(aside)
+    }
+
+    fn try_replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let new = match self.writer {
+            WriterProcess::Heart => format!("{name}.new-heart"),
+            WriterProcess::Hands => format!("{name}.new-hands"),
+            WriterProcess::Command => format!("{name}.new"),
+        };
+        if let Err(error) = self.fill(&new, bytes).and_then(|()| self.disk.rename(&new, name)) {
+            // A partial file would waste space on a full disk.
+            let _ = self.disk.remove(&new);
+            return Err(error);
+        }
+        // The rename is durable only once the directory is synced.
+        self.disk.sync_directory()
+    }
+
+    fn fill(&self, new: &str, bytes: &[u8]) -> io::Result<()> {
+        self.make_free(new)?;
+        let mut file = self.disk.create(new)?;
+        self.disk.write(&mut file, bytes)?;
+        self.disk.sync(&mut file)
+    }
+
+    fn make_free(&self, name: &str) -> io::Result<()> {
+        match self.disk.remove(name) {
+            Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Keeps a value as JSON in the run directory, for the next daemon.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn save_runtime(run_dir: &Path, name: &str, value: &(impl Serialize + ?Sized)) -> io::Result<()> {
+    StateStore::new(DiskDirectory::until_boot(run_dir), WriterProcess::Hands).replace(name, &serde_json::to_vec(value)?)
+}
+
+/// Reads a value saved by [`save_runtime`]. Returns `None` if the file is missing or has another version's format.
+pub fn load_runtime<T: DeserializeOwned>(run_dir: &Path, name: &str) -> Option<T> {
+    serde_json::from_slice(&std::fs::read(run_dir.join(name)).ok()?).ok()
+}
+
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,120 @@
+//! The state file `silences`. For each peer and each day of the last week, it stores the longest heartbeat gap that was
+//! not a failure, and the time observed.
+
+use super::formats::{verify_checksum, with_checksum};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use systole_core::{NodeName, ObservedGaps};
+use systole_protocol::time::ms;
+use systole_sys::wait;
+
+/// The file name.
+pub const FILE: &str = "silences";
+
+/// Days since 1970.
+pub type Day = u64;
+/// The observations by node and day.
+pub type DailyGaps = BTreeMap<NodeName, BTreeMap<Day, ObservedGaps>>;
+
+/// The number of days that count, including today.
+const DAYS: u64 = 7;
+/// The limit on names read from a file, which no real cluster reaches.
+const NAMES_MAX: usize = 256;
+
+/// The line with the keepalive has the form of a node's line, so that earlier versions skip it as an unknown node.
+const KEEPALIVE: &str = "keepalive.invalid";
+
+/// Formats the line with the keepalive at which the gaps were measured. Each gap includes one such interval.
+pub fn keepalive_line(keepalive: Duration) -> String {
+    with_checksum(&format!("{KEEPALIVE} 0 {} 0", ms(keepalive)))
+}
+
+/// Returns the stored keepalive, or `None` for a file from an earlier version.
+pub fn keepalive(bytes: &[u8]) -> Option<Duration> {
+    let (node, _, line) = parse_line(String::from_utf8_lossy(bytes).lines().next()?)?;
+    (node.as_str() == KEEPALIVE).then(|| Duration::from_millis(line.worst_ms))
+}
+
+/// Converts the gaps to another keepalive, preserving how late the heartbeats were.
+pub fn change_keepalive(book: &mut DailyGaps, from: Duration, to: Duration) {
+    if from == to {
+        return;
+    }
+    for day in book.values_mut().flat_map(BTreeMap::values_mut) {
+        day.worst_ms = day.worst_ms.saturating_sub(ms(from)).saturating_add(ms(to));
+    }
+}
+
+/// Adds an observation to today's entry, and drops expired days.
+pub fn add(book: &mut DailyGaps, node: &NodeName, today: Day, observed: ObservedGaps) {
+    let days = book.entry(node.clone()).or_default();
+    let day = days.entry(today).or_default();
+    day.worst_ms = day.worst_ms.max(observed.worst_ms);
+    day.probe_gap_ms = day.probe_gap_ms.max(observed.probe_gap_ms);
+    day.for_s = day.for_s.saturating_add(observed.for_s);
+    // Future days come from a wrong clock, and expire at the same distance as past ones.
+    days.retain(|day, _| today.abs_diff(*day) < DAYS);
+}
+
+/// Summarises the last week for a node.
+pub fn week(book: &DailyGaps, node: &NodeName, today: Day) -> ObservedGaps {
+    let days = book.get(node).into_iter().flatten().filter(|(day, _)| today.abs_diff(**day) < DAYS);
+    days.fold(ObservedGaps::default(), |sum, (_, day)| ObservedGaps {
+        worst_ms: sum.worst_ms.max(day.worst_ms),
+        probe_gap_ms: sum.probe_gap_ms.max(day.probe_gap_ms),
+        for_s: sum.for_s.saturating_add(day.for_s),
+    })
+}
+
+/// Returns the days since 1970. A wrong clock changes the length of the week, but cannot shorten the observation time
+/// that fast failure detection requires.
+pub fn today() -> Day {
+    wait::wall_ms() / 86_400_000
+}
+
+/// Returns the longest gap of the last week in milliseconds, for each node in the file.
+pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
+    let text = String::from_utf8_lossy(bytes);
+    let names = text.lines().filter_map(|line| NodeName::new(line.split(' ').next()?).ok());
+    let nodes: BTreeSet<NodeName> = names.take(NAMES_MAX).collect();
+    let book = parse(bytes, &nodes.iter().cloned().collect::<Vec<_>>());
+    nodes
+        .into_iter()
+        .filter(|node| book.contains_key(node))
+        .map(|n| (n.clone(), week(&book, &n, today).worst_ms))
+        .collect()
+}
+
+/// Formats one line per node and day: name, day, longest gap (ms), time observed (s), longest host probe gap (ms) if
+/// any, and checksum.
+pub fn text(book: &DailyGaps) -> String {
+    let line = |node: &NodeName, (day, seen): (&Day, &ObservedGaps)| {
+        let pulse = if seen.probe_gap_ms > 0 { format!(" {}", seen.probe_gap_ms) } else { String::new() };
+        with_checksum(&format!("{node} {day} {} {}{pulse}", seen.worst_ms, seen.for_s))
+    };
+    book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
+}
+
+/// Parses the entries of these nodes. One damaged line discards everything, because it may have held the longest gap.
+pub fn parse(bytes: &[u8], nodes: &[NodeName]) -> DailyGaps {
+    let mut book = DailyGaps::new();
+    for line in String::from_utf8_lossy(bytes).split_terminator('\n').take(nodes.len() * 16) {
+        let Some((node, day, observed)) = parse_line(line) else { return DailyGaps::new() };
+        if nodes.contains(&node) {
+            book.entry(node).or_default().insert(day, observed);
+        }
+    }
+    book
+}
+
+fn parse_line(line: &str) -> Option<(NodeName, Day, ObservedGaps)> {
+    let mut words = verify_checksum(line)?.split(' ');
+    let node = NodeName::new(words.next()?).ok()?;
+    let mut number = || words.next()?.parse::<u64>().ok();
+    let (day, worst_ms, for_s) = (number()?, number()?, number()?);
+    let pulse_ms = words.next().map_or(Ok(0), str::parse).ok()?;
+    words.next().is_none().then_some((node, day, ObservedGaps { worst_ms, for_s, probe_gap_ms: pulse_ms }))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,315 @@
+//! The protocol between the heart and hands processes: one JSON line per message, in both directions.
+
+use crate::{Finding, FindingKey};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use systole_config::{Configuration, KeySummary, LogTarget};
+use systole_core::api::record::RecordingEntry;
+use systole_core::observer::SavedPeriods;
+use systole_core::replica::grant::{GrantRecord, ReplicaInstruction};
+use systole_core::{
+    ChallengeStep, ClusterResponse, Event, Generation, GroupCondition, GroupDecision, GroupId, Input, Job, LinkName,
+    MaintenanceRecord, Message, MessageBody, NewStoreEntry, NodeName, ObservedGaps, QuorumRecord, RequestId, Sequence,
+    Uuid,
+};
+
+/// The maximum length of a line. The status of a cluster with a thousand groups stays well below it.
+pub const LINE_MAX: usize = 1 << 20;
+
+/// A message from the heart process to the hands process.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ToHands {
+    /// The configuration. Always the first message.
+    Begin(Box<StartupMessage>),
+    #[serde(rename = "errand")]
+    GroupRequest(GroupRequest),
+    /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `Reply::Examined`.
+    Examine {
+        node: NodeName,
+        addresses: Vec<IpAddr>,
+        span_ms: u64,
+    },
+    /// Keep probing the neighbours on these interfaces until the next such message. Each round yields a
+    /// `Reply::Outside`.
+    LookOutside {
+        interfaces: Vec<String>,
+        /// Addresses of the cluster's own nodes.
+        nodes: Vec<IpAddr>,
+    },
+    /// Run the host probe on these addresses until the next such message. Each change yields a `Reply::HostProbe`.
+    #[serde(rename = "pulse")]
+    HostProbe {
+        node: NodeName,
+        links: Vec<LinkName>,
+        addresses: Vec<IpAddr>,
+    },
+    /// Read or renew the lease in the witness store. The response is `Reply::WitnessLease`.
+    #[serde(rename = "folder")]
+    WitnessLease {
+        create: Option<NewStoreEntry>,
+    },
+    /// Write a challenge to the witness store, or verify one. The response is `Reply::Challenged`.
+    Challenge {
+        step: ChallengeStep,
+    },
+    /// Request a write grant from the witness store. The response is `Reply::WriteGrant`.
+    #[serde(rename = "right")]
+    WriteGrant {
+        copy: GroupId,
+        number: u64,
+    },
+    /// Fence a node, or only query its power state. The response is `Reply::Fenced`.
+    Fence {
+        node: NodeName,
+        shoot: bool,
+    },
+    /// An event for the log and the history. `at_ms` is Unix time in milliseconds.
+    #[serde(rename = "tell")]
+    Event {
+        at_ms: u64,
+        event: Event,
+    },
+    /// The evidence behind the group's last reported start or stop, for `systole why`.
+    Decided {
+        group: GroupId,
+        decision: GroupDecision,
+    },
+    /// A log line that belongs to no event, such as a start-up message.
+    Log {
+        level: LogLevel,
+        text: String,
+    },
+    /// A finding, which lasts until it is resolved or the heart process exits.
+    Found(Finding),
+    /// The finding with this key is resolved.
+    Resolved {
+        about: FindingKey,
+    },
+    /// The configuration digest in our heartbeats; sent before `Lines` if there are two to choose from.
+    Digest(u32),
+    Answer {
+        id: RequestId,
+        answer: ClusterResponse,
+    },
+    /// Persist the generation.
+    Remember {
+        generation: u64,
+    },
+    /// Persist a peer's sequence number and the groups that it failed to stop (state file `peers`).
+    RememberPeer {
+        node: NodeName,
+        generation: Generation,
+        sequence: Sequence,
+        #[serde(default)]
+        unstopped: BTreeSet<GroupId>,
+    },
+    /// Add to a peer's heartbeat gap statistics (state file `silences`). The response is [`Input::Gaps`].
+    RememberGaps {
+        node: NodeName,
+        observed: ObservedGaps,
+    },
+    /// Persist the maintenance state (state file `maintenance`).
+    RememberPause {
+        pause: MaintenanceRecord,
+    },
+    /// Persist the quorum rule (state file `rule`). The response is [`Input::RuleWritten`].
+    RememberRule(QuorumRecord),
+    /// Persist the write grants (state file `rights`). The response is [`Input::GrantsWritten`].
+    RememberRights(Vec<(GroupId, GrantRecord)>),
+    /// Save the groups' uptimes and downtimes for the next daemon (`periods` in the run directory).
+    RememberPeriods(SavedPeriods),
+    /// The goodbye to send to the peers if the heart process crashes, once all resources are stopped. Replaces the
+    /// previous one, and may be empty.
+    #[serde(rename = "last_words")]
+    CrashGoodbye {
+        messages: Vec<Message>,
+        /// The random session id of encrypted frames. Every frame contains it, so it is not secret.
+        #[serde(default)]
+        life: u64,
+    },
+    /// A message from a peer's hands process: `AskLines` or `Lines`.
+    Lines {
+        from: NodeName,
+        body: MessageBody,
+    },
+    /// The response to `ReadKeys`: the new protection of heartbeats, or why the old keys stay in use.
+    Keys {
+        read: Result<Option<KeySummary>, String>,
+    },
+    /// A liveness check. A process that does not respond in time is considered hung.
+    Hello,
+    /// The heart process is exiting cleanly. The hands process exits after flushing all earlier messages.
+    End,
+}
+
+/// A request to act on the groups of this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GroupRequest {
+    Do(Job),
+    /// Renew the addresses of these groups for one address lifetime from `since_ns`, the monotonic time of the last
+    /// heartbeat. The kernel removes an address that is not renewed.
+    Keep {
+        groups: Vec<GroupId>,
+        since_ns: u64,
+    },
+    /// Keep these groups and their addresses up for `lifetime_s` from `since_ns`, even if the heart process crashes.
+    /// Precedes each `Keep` during maintenance. An empty list ends maintenance.
+    Maintain {
+        groups: Vec<GroupId>,
+        since_ns: u64,
+        lifetime_s: u32,
+    },
+    /// The daemon is restarting: keep everything running, and the addresses up for `lifetime_s` from `since_ns`. `End`
+    /// follows.
+    Leave {
+        groups: Vec<GroupId>,
+        since_ns: u64,
+        lifetime_s: u32,
+    },
+    /// Remove the addresses of these groups but keep their services running. Groups that are no longer listed get
+    /// theirs back.
+    Withhold {
+        groups: Vec<GroupId>,
+    },
+    /// Bring the replica of a group into this role. Each change of its state yields an [`Input::ReplicaObserved`].
+    Steer {
+        group: GroupId,
+        steer: ReplicaInstruction,
+    },
+    /// Send ARP probes for the group's addresses for `span_ms`. The response is `Reply::Probed`.
+    Probe {
+        group: GroupId,
+        span_ms: u64,
+    },
+}
+
+/// The start-up message, with everything that the hands process needs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartupMessage {
+    pub configuration: Configuration,
+    pub state_dir: std::path::PathBuf,
+    pub run_dir: std::path::PathBuf,
+    /// The configuration directory, or `None` for the default.
+    #[serde(default)]
+    pub config_dir: Option<std::path::PathBuf>,
+    pub log: LogTarget,
+    /// The UUID and current generation of this node, to be persisted.
+    pub life: (Uuid, Generation),
+    /// The pid of the heart process, for log lines.
+    pub heart_pid: u32,
+    /// True if only the hands process was restarted.
+    pub again: bool,
+    /// The directory for recordings. `None` disables recording.
+    #[serde(default)]
+    pub record: Option<std::path::PathBuf>,
+    /// True if a copy of the running configuration was saved in the state directory.
+    #[serde(default)]
+    pub accepted: bool,
+    /// The open findings of the heart process.
+    #[serde(default)]
+    pub found: Vec<Finding>,
+}
+
+/// The prefix of a recording entry, which a closing brace ends. Entries bypass [`ToHands`], so that the hands process
+/// can write them to the file without parsing them.
+const RECORD: &[u8] = b"{\"record\":";
+
+/// Encodes a recording entry for the bridge, including the newline.
+///
+/// # Errors
+/// Fails if the result exceeds [`LINE_MAX`].
+pub fn record_line(entry: &RecordingEntry) -> std::io::Result<Vec<u8>> {
+    let mut line = RECORD.to_vec();
+    serde_json::to_writer(&mut line, entry)?;
+    line.extend_from_slice(b"}\n");
+    if line.len() > LINE_MAX {
+        Err(std::io::Error::other(format!("an entry of {} bytes is too long", line.len())))
+    } else {
+        Ok(line)
+    }
+}
+
+/// Extracts the recording entry from a bridge line, if it contains one.
+pub fn recorded(line: &[u8]) -> Option<&[u8]> {
+    line.strip_prefix(RECORD)?.strip_suffix(b"}")
+}
+
+/// A message from the hands process to the heart process.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ToHeart {
+    /// Every group has been inspected, and jobs are accepted.
+    Ready { found: Vec<(GroupId, GroupCondition)> },
+    /// The uptimes and downtimes that the previous daemon saved. Sent before `Ready`.
+    Periods(SavedPeriods),
+    /// An input that is passed to the core unchanged.
+    #[serde(rename = "news")]
+    Input(Input),
+    /// The interfaces that a group's addresses need on this node. `lacks` explains an address that has no interface
+    /// yet.
+    Placed { group: GroupId, interfaces: Vec<String>, lacks: Option<String> },
+    /// The node's own addresses on this interface have changed.
+    Readdressed { interface: String },
+    /// A response to `End`: the hands process stays with the groups under maintenance, so do not wait for it to exit.
+    Stays,
+    /// Relay `AskLines` or `Lines` to a peer's hands process.
+    Lines { to: NodeName, body: MessageBody },
+    /// Reload authkeys. The response is `Keys`. No key crosses this socket.
+    ReadKeys,
+    /// The answer to `Hello`.
+    Here,
+    /// `lost` lines of the recording could not be written; begin a new file.
+    RecordAgain { lost: u64 },
+}
+
+/// Removes and parses all complete lines in `incoming`. Returns `None` if a line is malformed or too long, which means
+/// that the hands process is broken.
+pub fn take_lines(incoming: &mut Vec<u8>) -> Option<Vec<ToHeart>> {
+    let whole = incoming.iter().rposition(|b| *b == b'\n').map_or(0, |last| last + 1);
+    let lines = incoming.get(..whole).unwrap_or_default().split_inclusive(|b| *b == b'\n');
+    let said = lines.map(|line| serde_json::from_slice(line).ok()).collect();
+    // Drain once: draining line by line would block the heart process for seconds on a full buffer of short lines.
+    incoming.drain(..whole);
+    if incoming.len() > LINE_MAX { None } else { said }
+}
+
+/// A log level, as in Heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogLevel {
+    Debug,
+    Info,
+    Notice,
+    Warn,
+    Error,
+    Crit,
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn whole_lines_are_taken_and_the_rest_stays() {
+        let mut bytes = b"{\"ready\":{\"found\":[[7,\"stopped\"]]}}\n{\"ready\":{\"found\":[]}}\n{\"rea".to_vec();
+        let lines = take_lines(&mut bytes).unwrap();
+        let first = ToHeart::Ready { found: vec![(GroupId(7), GroupCondition::Stopped)] };
+        assert_eq!(lines, [first, ToHeart::Ready { found: vec![] }]);
+        assert_eq!(bytes, b"{\"rea");
+        assert_eq!(take_lines(&mut bytes), Some(vec![]));
+        assert_eq!(bytes, b"{\"rea");
+    }
+
+    #[test]
+    fn a_senseless_line_and_one_that_never_ends_are_refused() {
+        for line in ["\n", "{}\n", "{\"ready\":{\"found\":[]}}\nx\n"] {
+            assert_eq!(take_lines(&mut line.into()), None, "{line:?}");
+        }
+        assert_eq!(take_lines(&mut vec![b' '; LINE_MAX]), Some(vec![]));
+        assert_eq!(take_lines(&mut vec![b' '; LINE_MAX + 1]), None);
+    }
+}

@@ -1,0 +1,108 @@
+//! Findings: ongoing problems on a node, as sent over the control socket and the bridge.
+
+use crate::detail::{AddressConflict, FindingDetail, LostRoute, PermanentAddress, ServiceFinding};
+use crate::finding_key::FindingKey;
+use serde::{Deserialize, Serialize};
+
+/// An ongoing problem. It appears in `status`, on the status page, in the metrics and in notifications.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// The identity of the finding. A later finding with the same key replaces this one.
+    pub about: FindingKey,
+    /// The message, including what to do.
+    pub text: String,
+    /// The key of the affected group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// True if the finding is informational and does not degrade the status.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub remark: bool,
+    /// This node is not ready to take over that group, or any group if none is named.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub not_ready: bool,
+    /// Structured data for the JSON output.
+    #[serde(skip)]
+    pub detail: Option<Box<FindingDetail>>,
+}
+
+impl Finding {
+    /// Creates a finding that degrades the status and concerns no particular group.
+    pub fn new(about: impl Into<FindingKey>, text: impl Into<String>) -> Finding {
+        Finding { about: about.into(), text: text.into(), group: None, remark: false, not_ready: false, detail: None }
+    }
+
+    /// Returns true if the finding keeps this node from being a ready standby for the group with this key.
+    pub fn makes_unready(&self, key: &str) -> bool {
+        self.not_ready && self.group.as_ref().is_none_or(|group| group == key)
+    }
+
+    /// Returns the details if the finding is about the state of a service.
+    pub fn service(&self) -> Option<&ServiceFinding> {
+        if let Some(FindingDetail::Service(service)) = self.detail.as_deref() { Some(service) } else { None }
+    }
+}
+
+impl From<FindingDetail> for Finding {
+    fn from(detail: FindingDetail) -> Finding {
+        let (about, remark, text) = detail.words();
+        Finding { about, text, group: None, remark, not_ready: false, detail: Some(Box::new(detail)) }
+    }
+}
+
+/// All findings of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "FindingsByKind", into = "FindingsByKind")]
+pub struct NodeFindings {
+    pub findings: Vec<Finding>,
+}
+
+impl NodeFindings {
+    /// Splits the findings by kind.
+    pub fn by_kind(&self) -> FindingsByKind {
+        self.clone().into()
+    }
+}
+
+/// Findings split into one list per kind, which is their released format on the control socket.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FindingsByKind {
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "rivals")]
+    pub address_conflicts: Vec<AddressConflict>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fixed: Vec<PermanentAddress>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<LostRoute>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub services: Vec<ServiceFinding>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Finding>,
+}
+
+impl From<NodeFindings> for FindingsByKind {
+    fn from(found: NodeFindings) -> FindingsByKind {
+        let mut all = FindingsByKind::default();
+        for mut finding in found.findings {
+            match finding.detail.take().map(|detail| *detail) {
+                Some(FindingDetail::AddressConflict(rival)) => all.address_conflicts.push(rival),
+                Some(FindingDetail::Fixed(fixed)) => all.fixed.push(fixed),
+                Some(FindingDetail::Route(route)) => all.routes.push(route),
+                Some(FindingDetail::Service(service)) => all.services.push(service),
+                None => all.findings.push(finding),
+            }
+        }
+        all
+    }
+}
+
+impl From<FindingsByKind> for NodeFindings {
+    fn from(
+        FindingsByKind { address_conflicts: rivals, fixed, routes, services, findings }: FindingsByKind,
+    ) -> NodeFindings {
+        let network =
+            rivals.into_iter().map(FindingDetail::AddressConflict).chain(fixed.into_iter().map(FindingDetail::Fixed));
+        let network = network.chain(routes.into_iter().map(FindingDetail::Route)).map(Finding::from);
+        let services = services.into_iter().map(FindingDetail::Service).map(Finding::from);
+        NodeFindings { findings: network.chain(findings).chain(services).collect() }
+    }
+}

@@ -1,0 +1,150 @@
+//! Decides whether the next failover would work, from the evidence that this node has.
+
+use super::availability::{GroupAvailability, availability};
+use super::safeguards::{is_unready_standby, title};
+use super::{FRESH_MS, findings, joined, worst};
+use crate::{Finding, NodeFindings};
+use std::fmt;
+use std::time::Duration;
+use systole_core::readiness::SafeguardHealth;
+use systole_core::replica::grant::GrantArbiter;
+use systole_core::status::{GroupStatus, NodeStatus};
+use systole_core::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
+
+/// The readiness of the cluster for a failover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FailoverReadiness<'a> {
+    /// Every group has a standby, and no check reports a problem.
+    Ready {
+        /// The peers that are standbys. The results of their own preflight checks are not known on this node.
+        remote_standbys: Vec<&'a NodeName>,
+        /// The longest time to detect a power failure, if it is known for every group.
+        within_ms: Option<u64>,
+    },
+    /// The group with this label cannot fail over.
+    Blocked(&'a str, FailoverBlocker),
+    /// The check of this safeguard has failed.
+    SafeguardFailed(String),
+    /// There is no recent evidence for this safeguard.
+    SafeguardUnverified(String),
+    /// Some other problem degrades the status, and may affect a failover.
+    Degraded,
+    /// Maintenance is on, for some or all groups.
+    Paused,
+    /// The configuration has no groups.
+    NoGroups,
+}
+
+/// The reason why a group cannot fail over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailoverBlocker {
+    Down,
+    Restricted,
+    NoStandby,
+    ReplicaNotInSync,
+    NoWriteGrant,
+}
+
+/// Returns the failover readiness for a status that is `age_ms` old.
+pub fn readiness<'a>(status: &'a ClusterStatus, age_ms: u64, found: &NodeFindings) -> FailoverReadiness<'a> {
+    if age_ms >= FRESH_MS {
+        return FailoverReadiness::Degraded;
+    }
+    if status.groups.is_empty() {
+        return FailoverReadiness::NoGroups;
+    }
+    if status.maintenance.is_some() {
+        return FailoverReadiness::Paused;
+    }
+    for group in &status.groups {
+        if let Some(blocker) = blocker(group, status, &found.findings) {
+            return FailoverReadiness::Blocked(group.label(), blocker);
+        }
+    }
+    let check_with = |result| status.safeguards.iter().find(|check| check.result == result);
+    if let Some(check) = check_with(SafeguardHealth::Failed) {
+        return FailoverReadiness::SafeguardFailed(title(check, status));
+    }
+    if let Some(check) = check_with(SafeguardHealth::Unknown) {
+        return FailoverReadiness::SafeguardUnverified(title(check, status));
+    }
+    if worst(&findings::all_problems(status, age_ms, found)) > 0 {
+        return FailoverReadiness::Degraded;
+    }
+    let is_standby = |node: &NodeStatus| status.groups.iter().any(|group| can_take_over(node, group, &found.findings));
+    let detection_ms = |group: &GroupStatus| Some(group.network.as_ref()?.detection?.within_ms);
+    FailoverReadiness::Ready {
+        remote_standbys: status
+            .nodes
+            .iter()
+            .filter(|node| !node.me && is_standby(node))
+            .map(|node| &node.name)
+            .collect(),
+        within_ms: status.groups.iter().try_fold(0, |longest, group| Some(detection_ms(group)?.max(longest))),
+    }
+}
+
+fn blocker(group: &GroupStatus, status: &ClusterStatus, findings: &[Finding]) -> Option<FailoverBlocker> {
+    if availability(group, &status.node) != GroupAvailability::Served {
+        Some(FailoverBlocker::Down)
+    } else if group.only_on.len() == 1 {
+        Some(FailoverBlocker::Restricted)
+    } else if group.replica.as_ref().is_some_and(|replica| !replica.complete) {
+        Some(FailoverBlocker::ReplicaNotInSync)
+    } else if !status.nodes.iter().any(|node| can_take_over(node, group, findings)) {
+        Some(FailoverBlocker::NoStandby)
+    } else if group.replica.as_ref().is_some_and(|replica| matches!(replica.arbiter, GrantArbiter::Nobody)) {
+        Some(FailoverBlocker::NoWriteGrant)
+    } else {
+        None
+    }
+}
+
+fn can_take_over(node: &NodeStatus, group: &GroupStatus, findings: &[Finding]) -> bool {
+    let is_allowed = group.only_on.is_empty() || group.only_on.contains(&node.name);
+    if !is_allowed || node.state != NodeState::Active || group.owners.contains(&node.name) {
+        return false;
+    }
+    // For a group that follows a leader, a healthy standby reports that it is unable until it becomes the leader.
+    if node.me {
+        let is_follower = group.follows.as_ref().is_some_and(|follows| follows.lead == LeaderState::NotHere);
+        let is_fit = group.fitness == Fitness::Fit || is_follower && group.fitness == Fitness::Unable;
+        return is_fit && !is_unready_standby(group, findings);
+    }
+    let mut warm_peers = group.warm.iter().flat_map(|warm| &warm.others);
+    let is_cold = group.follows.is_none() && warm_peers.any(|(name, ready)| *name == node.name && !ready);
+    !is_cold && !group.unfit.iter().any(|(name, _)| *name == node.name)
+}
+
+impl fmt::Display for FailoverReadiness<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Ready { remote_standbys, .. } if !remote_standbys.is_empty() => {
+                let nodes = joined(remote_standbys.iter().copied());
+                write!(f, "ready; for the standby checks, run systole status on {nodes}")
+            }
+            Self::Ready { within_ms: Some(ms), .. } => {
+                write!(f, "ready; begins within {} s of a power failure", Duration::from_millis(*ms).as_secs_f64())
+            }
+            Self::Ready { .. } => f.write_str("ready"),
+            Self::Blocked(group, blocker) => write!(f, "not ready: {group} {}", blocker.predicate()),
+            Self::SafeguardFailed(subject) => write!(f, "at risk: the check of {subject} failed"),
+            Self::SafeguardUnverified(subject) => write!(f, "not verified: the check of {subject} has no result yet"),
+            Self::Degraded => f.write_str("not verified: fix the problems listed above"),
+            Self::Paused => f.write_str("paused for maintenance"),
+            Self::NoGroups => f.write_str("no group is configured"),
+        }
+    }
+}
+
+impl FailoverBlocker {
+    fn predicate(self) -> &'static str {
+        match self {
+            Self::Down => "is down",
+            Self::Restricted => "is restricted to one node",
+            Self::NoStandby => "has no working standby",
+            Self::ReplicaNotInSync => "has no replica that is in sync",
+            Self::NoWriteGrant => "needs a witness or a fence device to promote its replica",
+        }
+    }
+}

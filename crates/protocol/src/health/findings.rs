@@ -1,0 +1,18 @@
+//! Merges the findings of the hands process with the problems in the status of the heart process.
+
+use super::StatusProblem;
+use crate::exit;
+use crate::{NodeFindings, ServiceState};
+use systole_core::ClusterStatus;
+
+/// Returns all problems, worst first. Everything that displays or reports a status uses this list.
+pub fn all_problems(status: &ClusterStatus, age_ms: u64, found: &NodeFindings) -> Vec<StatusProblem> {
+    let mut all = super::problems(status, age_ms);
+    all.extend(found.findings.iter().map(|finding| StatusProblem {
+        code: if finding.remark { 0 } else { exit::DEGRADED },
+        text: finding.text.clone(),
+        unmonitored: finding.service().is_some_and(|service| service.state == ServiceState::NotWatched),
+    }));
+    all.sort_by_key(|trouble| std::cmp::Reverse(trouble.code));
+    all
+}

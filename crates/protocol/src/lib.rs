@@ -1,0 +1,227 @@
+//! The protocol of the control socket: one JSON line as the request, and one as the response.
+#![forbid(unsafe_code)]
+
+pub mod bridge;
+mod counters;
+pub mod decision;
+mod delivery;
+mod detail;
+pub mod exit;
+mod fencing;
+mod finding;
+mod finding_key;
+pub mod health;
+mod history;
+pub mod level;
+mod probe;
+#[cfg(any(test, feature = "testing"))]
+pub mod samples;
+pub mod text;
+pub mod time;
+mod witness;
+
+pub use counters::GroupCounters;
+pub use delivery::DeliveryReport;
+pub use detail::{AddressConflict, FindingDetail, LostRoute, PermanentAddress, ServiceFinding, ServiceState};
+pub use fencing::FenceDeviceStatus;
+pub use finding::{Finding, NodeFindings};
+pub use finding_key::{FindingKey, FindingKind};
+pub use history::{HistoryEntry, HistoryExcerpt};
+pub use level::ProtectionLevel;
+pub use probe::{ProbeMessage, ProbeOutcome, ProbedAddress};
+pub use witness::WitnessedPairStatus;
+
+use decision::GroupDecisions;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use systole_config::KeySummary;
+use systole_core::{ClusterRequest, ClusterResponse, NodeName};
+
+/// The version from `packaging/version.sh`, which packaging hands to the compiler.
+pub const VERSION: &str = match option_env!("SYSTOLE_VERSION") {
+    Some(version) => version,
+    None => env!("CARGO_PKG_VERSION"),
+};
+
+/// Longest request line, in bytes.
+pub const REQUEST_MAX: usize = 64 * 1024;
+
+/// The prefix of the refusal of an unknown request. It is part of the protocol and must not be reworded.
+pub const NOT_UNDERSTOOD: &str = "the request is not understood";
+
+/// A request, such as `{"ask":"status"}`, `{"want":"history"}` or `{"explain":true,"level":true}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlRequest {
+    #[serde(flatten)]
+    pub wanted: RequestKind,
+    /// Include the protection level in a status.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub level: bool,
+}
+
+/// A request that the hands process handles itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HandsRequest {
+    /// Fetch the history of all nodes.
+    History,
+    /// Send a test notification to all recipients.
+    Notices,
+    /// Reload authkeys.
+    Keys,
+    /// The state of the service probe.
+    Probes,
+}
+
+/// The kind of a request. The two booleans are always true, and exist because released versions send them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestKind {
+    /// A request for the heart process.
+    Ask(ClusterRequest),
+    Want(HandsRequest),
+    /// The configurations of all nodes.
+    Compare(bool),
+    /// A status, with the last decisions about each group.
+    Explain(bool),
+}
+
+/// The main part of a response.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlReply {
+    /// The age of the answer. It is above zero if the heart process is slow and this is its last known status.
+    pub age_ms: u64,
+    pub answer: ClusterResponse,
+}
+
+/// A complete response: the reply, and the data that the hands process adds for the kind of request.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlResponse {
+    #[serde(flatten)]
+    pub reply: ControlReply,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protection: Option<KeySummary>,
+    #[serde(flatten)]
+    pub found: NodeFindings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compared: Option<ConfigComparison>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub decisions: Option<Vec<GroupDecisions>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<BTreeMap<NodeName, NodeHistory>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub notified: Option<Vec<DeliveryReport>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub probes: Option<Vec<ProbedAddress>>,
+    /// Present if requested. Older daemons omit it until they have simulated it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<ProtectionLevel>,
+    /// From earlier daemons: why their simulation found no level.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub no_level: Option<String>,
+    /// Sent with the decisions: maps each name, address or service that identifies a group to the group's key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "called")]
+    pub group_aliases: BTreeMap<String, String>,
+    /// Sent with the decisions: the configured name of each group, by key.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<String, String>,
+    /// Sent with a status: the services of each group, by key. Renamed because `found` uses the JSON key `services`.
+    #[serde(default, rename = "group_services", skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, Vec<String>>,
+    /// The daemon's version. The earliest releases do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Sent with a status: the fence devices for the peers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fences: Vec<FenceDeviceStatus>,
+    /// Sent by a witness machine, together with a refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub witnessing: Option<Vec<WitnessedPairStatus>>,
+}
+
+/// Resolves a user's name for a group to its key. A key or an unknown name is returned unchanged.
+pub fn resolve_group(word: &str, keys: &[&str], called: &BTreeMap<String, String>) -> String {
+    if keys.contains(&word) {
+        return word.to_owned();
+    }
+    let known = called.get(word).or_else(|| called.get(&word.to_lowercase()));
+    known.map_or_else(|| word.to_owned(), String::clone)
+}
+
+impl ControlResponse {
+    /// Creates a response without additional data.
+    pub fn from_reply(reply: ControlReply) -> ControlResponse {
+        let (protection, found, compared, decisions, level) = Default::default();
+        let (history, notified, called, names, version) = Default::default();
+        ControlResponse {
+            reply,
+            no_level: None,
+            services: BTreeMap::new(),
+            probes: None,
+            witnessing: None,
+            fences: Vec::new(),
+            protection,
+            found,
+            compared,
+            decisions,
+            history,
+            notified,
+            level,
+            group_aliases: called,
+            names,
+            version,
+        }
+    }
+}
+
+/// The configuration lines of one node, or the reason why they are unavailable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeConfigLines {
+    Lines(Vec<String>),
+    Unknown { why: String },
+}
+
+/// The configurations of all nodes. `me` is the responding node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigComparison {
+    pub me: NodeName,
+    pub nodes: BTreeMap<NodeName, NodeConfigLines>,
+}
+
+/// The history of one node, or the reason why it is unavailable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeHistory {
+    #[serde(rename = "told")]
+    Received {
+        /// How far that node's clock is ahead of the local one.
+        ahead_ms: i64,
+        entries: Vec<HistoryEntry>,
+    },
+    Unknown {
+        why: String,
+    },
+}
+
+impl NodeHistory {
+    /// Wraps a history that was received at local time `at_ms`.
+    pub fn of(story: HistoryExcerpt, at_ms: u64) -> NodeHistory {
+        let ms = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+        NodeHistory::Received { ahead_ms: ms(story.now_ms).saturating_sub(ms(at_ms)), entries: story.entries }
+    }
+}
+
+/// Parses a request line.
+///
+/// # Errors
+/// Returns the refusal to send if the line is not a valid request.
+pub fn parse_request(line: &[u8]) -> Result<ControlRequest, ControlReply> {
+    serde_json::from_slice(line).map_err(|error| refused(format!("{NOT_UNDERSTOOD}: {error}")))
+}
+
+/// Creates a refusal that does not come from the heart process.
+pub fn refused(why: String) -> ControlReply {
+    ControlReply { age_ms: 0, answer: ClusterResponse::Refused { why } }
+}

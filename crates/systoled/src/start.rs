@@ -1,0 +1,123 @@
+//! `systoled`: parses the options, loads the configuration, and runs as a node or as a witness.
+
+use crate::options::PathOptions;
+use crate::witness;
+use clap::{Args, CommandFactory, Parser, ValueEnum};
+use std::path::PathBuf;
+use std::process::{Command, ExitCode};
+use systole_config::{LogTarget, Severity};
+use systole_host::config_files::{self, LoadOutcome, LoadedConfig};
+use systole_host::paths::Paths;
+use systole_sys::notify::{SystemdMessage, SystemdNotifier};
+use systole_sys::watchdog;
+
+/// Heartbeat's exit status for a configuration it cannot start with.
+const BAD_CONFIGURATION: u8 = 6;
+/// `EX_CONFIG` from sysexits.h. The systemd unit treats it as success and does not restart the daemon.
+const NO_FILES: u8 = 78;
+
+/// Runs one node of the cluster in the foreground.
+///
+/// Exit status: 0 stopped, 1 failed, 6 invalid configuration, 78 no configuration at boot.
+#[derive(Debug, Parser)]
+#[command(name = "systoled", version = systole_protocol::VERSION)]
+struct Systoled {
+    #[command(flatten)]
+    paths: PathOptions,
+    #[command(flatten)]
+    daemon: DaemonArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct DaemonArgs {
+    /// Where to log, in addition to the destinations in ha.cf
+    #[arg(long, value_enum, default_value = "human")]
+    log: LogChoice,
+    /// Record all inputs and decisions for `systole replay` [default DIR: recordings in the state directory]
+    #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
+    record: Option<Option<PathBuf>>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum LogChoice {
+    /// Plain text on the terminal
+    Human,
+    /// JSON lines on standard output
+    Json,
+    /// Only the destinations in ha.cf
+    Syslog,
+}
+
+/// The command line of `systoled`.
+pub fn command() -> clap::Command {
+    Systoled::command()
+}
+
+/// Called as `systoled`.
+pub fn main() -> ExitCode {
+    let called = Systoled::parse();
+    run(&called.daemon, &called.paths.into())
+}
+
+/// Called as `systole daemon`.
+pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
+    if witness::configs::is_witness_host(paths) {
+        return witness::run(paths);
+    }
+    if let Some(code) = skip_unconfigured_boot(paths) {
+        return code;
+    }
+    let LoadOutcome { found, files } = config_files::load(paths);
+    for diagnostic in found.iter().filter(|d| d.severity >= Severity::Warning) {
+        eprintln!("{}", crate::diagnostics::render(diagnostic));
+    }
+    let LoadedConfig { configuration, keys, sources, instead } = match files {
+        Ok(files) => files,
+        Err(why) => {
+            eprintln!("systoled: not started: {why}");
+            return ExitCode::from(BAD_CONFIGURATION);
+        }
+    };
+    if let Some(instead) = &instead {
+        // `systemctl start` succeeds silently, so log at emergency level, which journald sends to every terminal.
+        let level = if std::env::var_os("JOURNAL_STREAM").is_some() { "<0>" } else { "" };
+        eprintln!("{level}systoled: {instead}");
+    }
+    // Load the module before the process becomes real-time and may no longer fork.
+    if configuration.watchdog.as_deref().and_then(watchdog::inspect) == Some(watchdog::WatchdogProblem::Missing) {
+        watchdog::load();
+    }
+    let log = match arguments.log {
+        LogChoice::Human => LogTarget::Human,
+        LogChoice::Json => LogTarget::Json,
+        LogChoice::Syslog => LogTarget::Syslog,
+    };
+    let record = arguments.record.clone().map(|dir| dir.unwrap_or_else(|| paths.state_dir.join("recordings")));
+    systole_heart::run(systole_heart::HeartOptions {
+        configuration,
+        keys,
+        paths: paths.clone(),
+        log,
+        record,
+        accepted: sources,
+        instead,
+    })
+}
+
+/// Exits quietly if the node boots without any configuration, because the package enables the unit before one exists. A
+/// manual start, or an explicit `--config-dir`, reports the missing files as usual.
+fn skip_unconfigured_boot(paths: &Paths) -> Option<ExitCode> {
+    if paths.config_dir.is_some() {
+        return None;
+    }
+    let why = paths.missing_configuration()?;
+    let manager = SystemdNotifier::from_environment().ok().flatten()?;
+    let state = Command::new("systemctl").arg("is-system-running").output().ok()?.stdout;
+    if !["initializing", "starting"].contains(&String::from_utf8_lossy(&state).trim()) {
+        return None;
+    }
+    eprintln!("systoled: not started: {why}");
+    // To systemd, a service that ends before it is ready has failed.
+    manager.send(&[SystemdMessage::Status(&why), SystemdMessage::Ready]).ok()?;
+    Some(ExitCode::from(NO_FILES))
+}

@@ -1,0 +1,143 @@
+//! The witness daemon: one thread that responds to the heartbeats of up to a thousand pairs. It persists only write
+//! grants. The voting rules are in the core.
+
+pub mod configs;
+mod grants;
+mod pairs;
+
+use anyhow::Context;
+use configs::PairConfigs;
+use pairs::ServedPairs;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::time::Duration;
+use systole_drivers::lines;
+use systole_hands::control::socket;
+use systole_host::paths::Paths;
+use systole_protocol::{ControlResponse, REQUEST_MAX, refused};
+use systole_sys::notify::{SystemdMessage, SystemdNotifier};
+use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::net::{UdpSocket, UnixListener, UnixStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::{LocalSet, spawn_blocking, spawn_local};
+use tokio::time::{sleep, timeout};
+
+/// The interval for checking the configuration for changes.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The receive buffer is large, because all nodes may send at once, for example after a power failure.
+const QUEUE_BYTES: usize = 4 << 20;
+const NO_NODE: &str = "this host is a witness, not a cluster node";
+
+type SharedPairs = Rc<RefCell<ServedPairs>>;
+
+/// Runs the witness until SIGTERM or SIGINT.
+pub fn run(paths: &Paths) -> ExitCode {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the event loop");
+    match runtime.and_then(|runtime| LocalSet::new().block_on(&runtime, serve(paths))) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            eprintln!("systoled: {why:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+async fn serve(paths: &Paths) -> anyhow::Result<()> {
+    let listen = |kind| signal(kind).context("cannot install signal handlers");
+    let (mut terminated, mut interrupted) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let _hung_up = listen(SignalKind::hangup())?;
+    let _lock = systole_host::machine::running::lock(&paths.run_dir)?;
+    let control = socket::bind(&paths.control(), socket::READERS).await?;
+    let (pairs, mut duties, mut ports) = (
+        Rc::new(RefCell::new(ServedPairs::new(&paths.state_dir))),
+        PairConfigs::below(paths.config()),
+        BTreeSet::new(),
+    );
+    pairs.borrow_mut().change(duties.changes());
+    open(&pairs, &mut ports)?;
+    spawn_local(serve_control(control, Rc::clone(&pairs)));
+    spawn_local(notify_systemd());
+    spawn_local(reload_periodically(duties, pairs, ports));
+    tokio::select! {
+        _ = terminated.recv() => {}
+        _ = interrupted.recv() => {}
+    }
+    let _ = std::fs::remove_file(paths.control());
+    Ok(())
+}
+
+/// Reloads changed configuration on a blocking thread, because the disk may be slow.
+async fn reload_periodically(mut duties: PairConfigs, pairs: SharedPairs, mut ports: BTreeSet<u16>) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Ok((changes, read)) = spawn_blocking(move || (duties.changes(), duties)).await else { return };
+        duties = read;
+        if !changes.is_empty() {
+            pairs.borrow_mut().change(changes);
+            open(&pairs, &mut ports).unwrap_or_else(|why| eprintln!("systoled: {why:#}"));
+        }
+    }
+}
+
+/// Listens on each port that a pair names, on all addresses.
+fn open(pairs: &SharedPairs, open: &mut BTreeSet<u16>) -> anyhow::Result<()> {
+    for port in pairs.borrow().ports().difference(&open.clone()) {
+        let socket = bind(*port).with_context(|| format!("cannot listen on UDP port {port}"))?;
+        spawn_local(answer(socket, Rc::clone(pairs)));
+        open.insert(*port);
+    }
+    Ok(())
+}
+
+fn bind(port: u16) -> std::io::Result<UdpSocket> {
+    let both = std::net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port));
+    let socket = both.or_else(|_| std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
+    socket.set_nonblocking(true)?;
+    // This needs CAP_NET_ADMIN. The default buffer still holds the heartbeats of a few hundred nodes.
+    let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, QUEUE_BYTES);
+    UdpSocket::from_std(socket)
+}
+
+async fn answer(socket: UdpSocket, pairs: SharedPairs) {
+    let mut buffer = vec![0; usize::from(u16::MAX)];
+    loop {
+        let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
+        let answer = pairs.borrow_mut().handle_datagram(&buffer[..length], from);
+        if let Some(answer) = answer {
+            // If the response is lost, the node's next heartbeat gets another.
+            let _ = socket.send_to(&answer, from).await;
+        }
+    }
+}
+
+/// Serves the control socket. Every request gets the status of the witness.
+async fn serve_control(control: UnixListener, pairs: SharedPairs) {
+    let answer = async |stream: UnixStream| {
+        let mut stream = BufReader::new(stream);
+        lines::next(&mut stream, &mut Vec::new(), REQUEST_MAX).await?;
+        let told = ControlResponse {
+            witnessing: Some(pairs.borrow().status()),
+            ..ControlResponse::from_reply(refused(NO_NODE.to_owned()))
+        };
+        stream.write_all(&[serde_json::to_vec(&told)?, b"\n".into()].concat()).await
+    };
+    loop {
+        match control.accept().await {
+            Ok((stream, _)) => drop(timeout(POLL_INTERVAL, answer(stream)).await),
+            Err(_) => sleep(POLL_INTERVAL).await,
+        }
+    }
+}
+
+async fn notify_systemd() {
+    let Ok(Some(manager)) = SystemdNotifier::from_environment() else { return };
+    let _ = manager.send(&[SystemdMessage::Ready, SystemdMessage::Status("running as a witness")]);
+    while let Some(span) = SystemdNotifier::watchdog() {
+        let _ = manager.send(&[SystemdMessage::Watchdog]);
+        sleep(span / 4).await;
+    }
+}

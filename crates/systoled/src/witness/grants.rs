@@ -1,0 +1,63 @@
+//! Persists the write grants of one pair on the witness. Without this file the witness issues no grants, and the nodes
+//! rely on their own records.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+use systole_core::{GroupId, Message, NodeName, WitnessVoter};
+use systole_host::machine::new_session_id;
+use systole_host::rate_limit::SlidingWindow;
+use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
+
+/// The rate limit for logging write failures.
+const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(600));
+
+/// How often the disk is checked for room, while a pair has replicas.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// The file with the write grants of one pair.
+pub struct GrantFile {
+    store: StateStore<DiskDirectory>,
+    name: String,
+    complaints: SlidingWindow,
+    /// When the disk was last checked for room.
+    checked: Option<Instant>,
+}
+
+impl GrantFile {
+    /// Loads the grants of the pair configured in `directory`. A lost or damaged file is later recreated with a new
+    /// mark.
+    pub fn open(
+        state_dir: &Path,
+        directory: &Path,
+        [one, other]: &[NodeName; 2],
+        witness: &mut WitnessVoter,
+    ) -> GrantFile {
+        let pair = GroupId::of_key(&format!("{} {} {}", directory.display(), one.min(other), one.max(other)));
+        let (store, name) =
+            (StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands), format!("book.{:08x}", pair.0));
+        if let FileContent::Bytes(bytes) = store.read(&name) {
+            witness.grants = grants::parse(&bytes);
+        }
+        GrantFile { store, name, complaints: SlidingWindow::default(), checked: None }
+    }
+
+    /// Persists any grant that the message causes, before it is answered. The write blocks all pairs, but is needed
+    /// only after a failure.
+    pub fn write_for(&mut self, message: &Message, witness: &mut WitnessVoter) {
+        if witness.grants.is_some() && self.checked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
+            (witness.disk_failed, self.checked) = (self.store.has_room().is_err(), Some(Instant::now()));
+        }
+        let Some(book) = witness.next_grants(message, || new_session_id() as u32) else { return };
+        let written = self.store.replace(&self.name, grants::text(&book).as_bytes());
+        witness.disk_failed = written.is_err();
+        match written {
+            Ok(()) => witness.grants = Some(book),
+            Err(error) if self.complaints.admit(Instant::now(), COMPLAINTS) => eprintln!(
+                "systoled: cannot write {} in the state directory ({error}), so this witness cannot allow {} to \
+                 run without its replica",
+                self.name, message.from
+            ),
+            Err(_) => {}
+        }
+    }
+}

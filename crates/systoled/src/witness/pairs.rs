@@ -1,0 +1,196 @@
+//! Routes each frame to its pair on the witness. Only the key identifies a pair, because many pairs use the same node
+//! names.
+
+use super::configs::PairConfigChange;
+use super::grants::GrantFile;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use systole_config::WitnessedCluster;
+use systole_core::{Generation, Message, Moment, WitnessVoter};
+use systole_host::config_files::keys::wire_keys;
+use systole_host::machine::new_session_id;
+use systole_host::rate_limit::SlidingWindow;
+use systole_protocol::WitnessedPairStatus;
+use systole_sys::wait::{monotonic_ns, wall_ms};
+use systole_wire::{MessageStamp, WireSession};
+
+/// After a failed search, frames from unknown senders are dropped for this multiple of its duration. A flood then uses
+/// at most a tenth of the CPU, and known nodes are still served.
+const REST: u32 = 9;
+/// The rate limit for logging frames that match no pair.
+const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));
+
+/// All pairs that this witness serves.
+#[derive(Default)]
+pub struct ServedPairs {
+    state_dir: PathBuf,
+    pairs: BTreeMap<Rc<Path>, ServedPair>,
+    troubles: BTreeMap<Rc<Path>, String>,
+    /// Caches the pair for each source address.
+    senders: BTreeMap<SocketAddr, Rc<Path>>,
+    rests_until: Option<Instant>,
+    complaints: SlidingWindow,
+}
+
+/// Why the witness cannot serve a cluster.
+#[derive(Debug, thiserror::Error)]
+enum PairError {
+    #[error("{0}")]
+    Configuration(String),
+    #[error(transparent)]
+    Keys(#[from] systole_wire::KeysError),
+    #[error("this cluster's heartbeats cannot be distinguished from those of {0}: give it its own key")]
+    SharedKey(PathBuf),
+}
+
+struct ServedPair {
+    duty: WitnessedCluster,
+    session: WireSession,
+    witness: WitnessVoter,
+    book: GrantFile,
+}
+
+impl ServedPairs {
+    /// Creates an empty set whose write grants are stored in `state_dir`.
+    pub fn new(state_dir: &Path) -> ServedPairs {
+        ServedPairs { state_dir: state_dir.to_owned(), ..ServedPairs::default() }
+    }
+
+    /// Applies configuration changes. A pair whose new configuration is invalid keeps its old one.
+    pub fn change(&mut self, changes: Vec<PairConfigChange>) {
+        for (directory, read) in changes {
+            let directory: Rc<Path> = directory.into();
+            self.troubles.remove(&directory);
+            let Some(read) = read else {
+                self.pairs.remove(&directory);
+                continue;
+            };
+            let first = |found: Vec<systole_config::Diagnostic>| found.into_iter().next().map(|first| first.message);
+            let taken = read
+                .map_err(|found| PairError::Configuration(first(found).unwrap_or_default()))
+                .and_then(|duty| self.take(&directory, duty));
+            if let Err(why) = taken {
+                eprintln!("systoled: {}: {why}; for details, run: systole check", directory.display());
+                self.troubles.insert(directory, why.to_string());
+            }
+        }
+    }
+
+    fn take(&mut self, directory: &Rc<Path>, duty: WitnessedCluster) -> Result<(), PairError> {
+        let keys = wire_keys(&duty.authkeys)?;
+        if let Some((twin, _)) =
+            self.pairs.iter().find(|(other, pair)| *other != directory && pair.duty.conflicts_with(&duty))
+        {
+            return Err(PairError::SharedKey(twin.to_path_buf()));
+        }
+        match self.pairs.get_mut(directory) {
+            // The members are unchanged, so keep the current vote.
+            Some(pair) if (&pair.duty.name, &pair.duty.nodes) == (&duty.name, &duty.nodes) => {
+                pair.session.use_keys(keys);
+                pair.duty = duty;
+            }
+            _ => {
+                let [one, other] = &duty.nodes;
+                eprintln!(
+                    "systoled: answering {one} and {other} as their witness {}, on UDP port {}",
+                    duty.name, duty.port
+                );
+                let (life, now) = (Generation(wall_ms() / 1000), Moment(monotonic_ns()));
+                let mut witness = WitnessVoter::new(duty.name.clone(), duty.nodes.clone(), life, now);
+                let book = GrantFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
+                let session = WireSession::new(keys, &duty.name, &duty.nodes, new_session_id());
+                self.pairs.insert(Rc::clone(directory), ServedPair { duty, session, witness, book });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the UDP ports of all pairs.
+    pub fn ports(&self) -> BTreeSet<u16> {
+        self.pairs.values().map(|pair| pair.duty.port).collect()
+    }
+
+    /// Handles a datagram and returns the response, if any.
+    pub fn handle_datagram(&mut self, bytes: &[u8], from: SocketAddr) -> Option<Vec<u8>> {
+        if let Some(pair) = self.senders.get(&from).and_then(|directory| self.pairs.get_mut(directory))
+            && let Ok(message) = pair.read(bytes)
+        {
+            return pair.answer(&message?);
+        }
+        let begun = Instant::now();
+        if self.rests_until.is_some_and(|until| begun < until) {
+            return None;
+        }
+        // Bound the cache, because a node gets a new source port at each restart.
+        if self.senders.len() > 16 * self.pairs.len() {
+            self.senders.clear();
+        }
+        let mut authentic = false;
+        for (directory, pair) in &mut self.pairs {
+            let Ok(message) = pair.read(bytes) else { continue };
+            authentic = true;
+            if let Some(message) = message {
+                self.senders.insert(from, Rc::clone(directory));
+                return pair.answer(&message);
+            }
+        }
+        self.rests_until = Some(Instant::now() + begun.elapsed() * REST);
+        if !authentic && self.complaints.admit(begun, COMPLAINTS) {
+            eprintln!(
+                "systoled: heartbeats from {} match no cluster configured on this witness: copy that cluster's \
+                 ha.cf and authkeys here",
+                from.ip().to_canonical()
+            );
+        }
+        None
+    }
+
+    /// Returns the status of each pair, including those with configuration errors.
+    pub fn status(&self) -> Vec<WitnessedPairStatus> {
+        let of = |directory: &Rc<Path>| {
+            let pair = self.pairs.get(directory);
+            WitnessedPairStatus {
+                directory: directory.to_path_buf(),
+                name: pair.map(|pair| pair.duty.name.clone()),
+                nodes: pair.map(|pair| pair.witness.status(Moment(monotonic_ns()))).unwrap_or_default(),
+                trouble: self.troubles.get(directory).cloned(),
+            }
+        };
+        self.pairs.keys().chain(self.troubles.keys()).collect::<BTreeSet<_>>().into_iter().map(of).collect()
+    }
+}
+
+/// The frame has another pair's key or node name.
+struct Foreign;
+
+impl ServedPair {
+    /// Decodes a frame. Returns `Ok(None)` for an abbreviated heartbeat whose full form has not been received.
+    fn read(&mut self, bytes: &[u8]) -> Result<Option<Message>, Foreign> {
+        let message = self.session.read_datagram(bytes).map_err(|_| Foreign)?.map(|heard| heard.message);
+        if message.as_ref().is_some_and(|message| !self.duty.nodes.contains(&message.from)) {
+            Err(Foreign)
+        } else {
+            Ok(message)
+        }
+    }
+
+    fn answer(&mut self, message: &Message) -> Option<Vec<u8>> {
+        self.book.write_for(message, &mut self.witness);
+        let before = self.witness.excluded().cloned();
+        let answer = self.witness.receive(Moment(monotonic_ns()), message)?;
+        match (before, self.witness.excluded()) {
+            (before, Some(out)) if before.as_ref() != Some(out) => {
+                eprintln!("systoled: voted to exclude {out} from the quorum at the request of {}", message.from)
+            }
+            (Some(before), None) => {
+                eprintln!("systoled: {before} rejoined the quorum, because {} can reach it again", message.from)
+            }
+            _ => {}
+        }
+        let stamp = MessageStamp { sent_at_s: (wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
+        Some(self.session.write(&answer, &stamp, None, false).ok()?.datagram)
+    }
+}
