@@ -82,7 +82,8 @@ impl CoreDriver {
     /// Advances time, waking the core whenever it has requested.
     fn run(&mut self, ms: u64) {
         let end = self.now + Duration::from_millis(ms);
-        let (mut turns, mut at_once) = (0_u64, 0);
+        let mut turns = 0_u64;
+        let mut at_once = 0;
         while self.wake <= end && !self.watch.ended {
             at_once = if self.wake > self.now { 0 } else { at_once + 1 };
             assert!(at_once <= TURNS_AT_ONCE, "the core keeps waking up without time advancing");

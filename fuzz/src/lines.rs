@@ -26,7 +26,8 @@ pub fn bridge(data: &[u8]) {
 fn to_heart(bytes: &[u8], seed: u8) {
     let mut whole = bytes.to_vec();
     let at_once = take_lines(&mut whole);
-    let (mut rest, mut one_by_one) = (Vec::new(), Some(Vec::new()));
+    let mut rest = Vec::new();
+    let mut one_by_one = Some(Vec::new());
     for piece in pieces(bytes, seed) {
         rest.extend_from_slice(piece);
         match (take_lines(&mut rest), &mut one_by_one) {
@@ -50,7 +51,8 @@ fn to_heart(bytes: &[u8], seed: u8) {
 /// Reads lines as the hands process does, up to the first error.
 fn to_hands(bytes: &[u8], seed: u8, max: usize) -> Vec<Vec<u8>> {
     let mut reader = BufReader::with_capacity(1 + usize::from(seed), bytes);
-    let (mut unfinished, mut lines) = (Vec::new(), Vec::new());
+    let mut unfinished = Vec::new();
+    let mut lines = Vec::new();
     loop {
         let read = {
             let next = pin!(framing::next(&mut reader, &mut unfinished, max));

@@ -20,7 +20,8 @@ pub fn sealed(data: &[u8]) {
     let nodes = ["alpha", "beta"].map(|name| NodeName::new(name).expect("a good name"));
     let mut session = Session::new(OURS.clone(), &nodes[1], &nodes, SESSION_ID);
     assert!(session.read_datagram(data).is_err(), "passed without the key");
-    let (mut rest, mut hears) = (data, Vec::new());
+    let mut rest = data;
+    let mut hears = Vec::new();
     for said in 1.. {
         let end = rest.windows(2).position(|two| two == b"\xff\xff").unwrap_or(rest.len());
         let [life, number, content @ ..] = &rest[..end] else { break };
@@ -48,6 +49,7 @@ pub fn sealed(data: &[u8]) {
 fn beat(from: &NodeName, number: u64, hears: &[Hears]) -> Message {
     let beat = Some(Beat { version: 1, hears: hears.to_vec(), ..Beat::default() }.into());
     let body = Body::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat };
-    let (generation, sequence) = (Some(Generation(1)), Some(Sequence(number)));
+    let generation = Some(Generation(1));
+    let sequence = Some(Sequence(number));
     Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }

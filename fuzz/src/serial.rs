@@ -39,7 +39,8 @@ pub fn serial(data: &[u8]) {
 }
 
 fn same_in_pieces(bytes: &[u8], seed: u8) {
-    let (mut whole, mut cut) = (TextStream::new(), TextStream::new());
+    let mut whole = TextStream::new();
+    let mut cut = TextStream::new();
     whole.push(bytes);
     let at_once = found(&mut whole, &ANYBODY);
     let mut one_by_one = Vec::new();

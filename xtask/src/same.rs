@@ -22,7 +22,9 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     fs::create_dir_all(&place)?;
     let recorder = earlier::program(root, commit, "systole-sim")?;
     let player = earlier::build(root, &place.join("today"), "systole-sim")?;
-    let (next, recordings, differs) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let next = AtomicU64::new(0);
+    let recordings = AtomicU64::new(0);
+    let differs = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let work = || -> Result<()> {
             while !differs.load(Ordering::Relaxed) {

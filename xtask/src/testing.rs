@@ -50,7 +50,8 @@ fn run_tier(root: &Path, launcher: &Launcher, tier: Tier) -> Result<(TestResults
         let finished: Vec<_> = running.into_iter().map(|(program, thread)| (program, thread.join())).collect();
         built.map(|()| finished)
     })?;
-    let (mut outcome, mut programs) = (TestResults::default(), Vec::new());
+    let mut outcome = TestResults::default();
+    let mut programs = Vec::new();
     for (program, result) in finished {
         outcome
             .add(result.unwrap_or_else(|_| bail!("the test thread panicked")).with_context(|| program.name.clone())?);

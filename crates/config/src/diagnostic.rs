@@ -226,7 +226,8 @@ impl SourceText<'_> {
 
     /// Returns the affected lines with the edits applied.
     fn lines_after(&self, edits: &[(Range<usize>, String)]) -> Option<String> {
-        let (first, last) = (edits.first()?.0.start, edits.last()?.0.end);
+        let first = edits.first()?.0.start;
+        let last = edits.last()?.0.end;
         let start = self.text.get(..first)?.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
         let end = self.text.get(last..)?.iter().position(|b| *b == b'\n').map_or(self.text.len(), |at| last + at);
         let edits: Vec<_> =
@@ -246,7 +247,8 @@ pub(crate) fn too_many(page: SourceText<'_>, found: &mut Vec<Diagnostic>) -> boo
     if found.len() < ERRORS_MAX {
         return false;
     }
-    let (mut all, mut errors) = (0, 0);
+    let mut all = 0;
+    let mut errors = 0;
     for diagnostic in found.iter().filter(|d| d.file == page.file) {
         if diagnostic.code == TOO_MANY {
             return true;

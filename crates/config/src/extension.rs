@@ -90,7 +90,8 @@ pub(crate) fn ha_cf(
     users: &[String],
     found: &mut Vec<Diagnostic>,
 ) -> Option<HaCfSetting> {
-    let (maybe, words) = (line.optional, line.words());
+    let maybe = line.optional;
+    let words = line.words();
     let Some((word, values)) = words.split_first() else {
         found.push(
             page.at(Severity::Error, "empty-extension", &line.marker, "missing setting name after `#@`")
@@ -222,7 +223,8 @@ fn one_of<'w>(
     allowed: &[&str],
     found: &mut Vec<Diagnostic>,
 ) -> Option<&'w str> {
-    let (name, all) = (&word.text, format!("expected one of: {}", allowed.join(", ")));
+    let name = &word.text;
+    let all = format!("expected one of: {}", allowed.join(", "));
     let value = match values {
         [] => {
             let message = format!("`#@ {name}` needs a value");

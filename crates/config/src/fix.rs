@@ -52,7 +52,8 @@ pub(crate) fn keep_names_apart(found: &mut [Diagnostic]) {
         let Some((_, to)) = diagnostic.fix.as_ref().and_then(|fix| fix.renamed.clone()) else { continue };
         let Some(all) = renamed.get(&(diagnostic.file, to.clone())).filter(|all| all.len() > 1) else { continue };
         let all: Vec<&str> = all.iter().map(String::as_str).collect();
-        (diagnostic.fix, diagnostic.suggestion) = (None, None);
+        diagnostic.fix = None;
+        diagnostic.suggestion = None;
         diagnostic.notes.push(format!(
             "`{}` all look like misspellings of `{to}`, so `--fix` cannot tell which is meant; correct them \
              manually",

@@ -67,7 +67,9 @@ pub(crate) fn make<'a>(
     found: &'a mut Vec<Diagnostic>,
 ) -> BuiltGroups {
     let words = entries.iter().flat_map(|entry| &entry.words).map(|word| word.value.as_str()).collect();
-    let (groups, seen, is_pair) = (BuiltGroups::default(), SeenResources::default(), nodes.len() == 2);
+    let groups = BuiltGroups::default();
+    let seen = SeenResources::default();
+    let is_pair = nodes.len() == 2;
     let mut maker = GroupBuilder { page, around, guards, is_pair, found, words, groups, seen };
     for entry in entries.iter().take(GROUPS_MAX) {
         if too_many(page, maker.found) {
@@ -151,7 +153,8 @@ impl GroupBuilder<'_> {
             follows: entry.follow.is_some(),
             replica: copy,
         });
-        let (name, home) = (entry.name.clone(), entry.home.clone());
+        let name = entry.name.clone();
+        let home = entry.home.clone();
         let follow = entry.follow.as_ref().map(|follow| follow.value.clone());
         self.groups.groups.push(ResourceGroup { id, key, name, home, line, resources, follow });
     }

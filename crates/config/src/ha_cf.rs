@@ -108,7 +108,8 @@ pub(crate) fn parse_with(
     };
     let given = BTreeMap::new();
     let mut parser = HaCfParser { page, around, found, file, given, baud: 19200, node_lines };
-    let (mut after_comment, mut before) = (false, None);
+    let mut after_comment = false;
+    let mut before = None;
     for line in lines(page.text) {
         if too_many(page, parser.found) {
             break;
@@ -210,7 +211,8 @@ impl HaCfParser<'_> {
 
     /// Warns about several directives on one line, with a fix that inserts the line breaks.
     fn joined(&mut self, all: &[Vec<SourceWord>]) {
-        let (mut edits, mut begin) = (Vec::new(), Vec::new());
+        let mut edits = Vec::new();
+        let mut begin = Vec::new();
         for two in all.windows(2) {
             let (Some(last), Some(first)) = (two[0].last(), two[1].first()) else { continue };
             edits.push((first.span.start..first.span.start, "\n".to_owned()));

@@ -45,7 +45,11 @@ pub(crate) struct GroupEntry {
 
 impl GroupEntry {
     fn new(home: NodeName, home_span: Range<usize>, words: Vec<Spanned<String>>, end: usize) -> GroupEntry {
-        let (name, retries, warm, follow, about) = (None, None, None, None, Vec::new());
+        let name = None;
+        let retries = None;
+        let warm = None;
+        let follow = None;
+        let about = Vec::new();
         GroupEntry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
     }
 

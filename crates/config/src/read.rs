@@ -105,7 +105,8 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
     let (configuration, authkeys) = match (main, groups, keys) {
         (Some(main), Some(groups), Some(keys)) if sound => match assemble(main, groups, path_of(&sources.ha_cf)) {
             Some(configuration) => {
-                let (protection, idle_fence_lines) = (keys.protection(), fencing::idle_lines(&found));
+                let protection = keys.protection();
+                let idle_fence_lines = fencing::idle_lines(&found);
                 (Some(Configuration { protection, idle_fence_lines, ..configuration }), Some(keys))
             }
             None => (None, None),
@@ -233,7 +234,8 @@ fn apply_defaults(file: &HaCf, groups: &mut BuiltGroups) {
 fn assemble(head: CheckedHaCf, mut groups: BuiltGroups, path: &Path) -> Option<Configuration> {
     let CheckedHaCf { file, nodes, me, timing, deadping } = head;
     apply_defaults(&file, &mut groups);
-    let (me, timing) = (me?, timing?);
+    let me = me?;
+    let timing = timing?;
     let former = timing::former(&file, &timing);
     let failback = file.failback.unwrap_or(Failback::Legacy);
     let pings: Vec<PingNode> = file.pings.into_iter().map(|p| p.value).collect();

@@ -128,8 +128,8 @@ impl Cluster {
             Input::Requested { id, ask } => self.on_request(id, ask),
             Input::Stalled { for_ms } => self.stalled(Duration::from_millis(for_ms)),
             Input::Reply(NetworkResponse::Probed { group, wire }) => self.on_arp_result(group, wire),
-            Input::Reply(NetworkResponse::HostChecked { node, result: pulse }) => {
-                self.on_host_check_result(&node, pulse)
+            Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
+                self.on_host_check_result(&node, host_probe)
             }
             Input::Reply(NetworkResponse::Outside { interface, hosts }) => self.on_neighbour_results(interface, hosts),
             Input::Reply(NetworkResponse::HostProbe { echo, node }) => self.on_host_probe_change(node.as_ref(), echo),

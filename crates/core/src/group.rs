@@ -219,7 +219,8 @@ impl ManagedGroup {
     }
 
     pub(crate) fn claim(&self, fitness: Fitness) -> Claim {
-        let (state, to) = (self.claim_state(), self.state.to().cloned());
+        let state = self.claim_state();
+        let to = self.state.to().cloned();
         Claim { group: self.settings.id, state, epoch: self.epochs.known, fitness, to }
     }
 }

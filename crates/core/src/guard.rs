@@ -124,9 +124,9 @@ impl Guard {
                 let early = Some(self.timing.closed_port_timeout());
                 self.peers.iter_mut().for_each(|p| p.refused = early);
             }
-            Input::Reply(NetworkResponse::HostChecked { node, result: pulse }) => {
+            Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
                 let lifetime = || self.timing.address_lifetime_s().map(|seconds| Duration::from_secs(seconds.into()));
-                let limit = match pulse {
+                let limit = match host_probe {
                     HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(HOST_CHECK_TIME / 2),
                     HostCheckResult::None { witnessed: false } => Some(self.timing.unconfirmed_timeout()),
                     HostCheckResult::Beats => lifetime(),
@@ -136,7 +136,7 @@ impl Guard {
                 for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
                     // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
                     peer.examined =
-                        peer.examined.filter(|_| *pulse != HostCheckResult::Beats).into_iter().chain(limit).min();
+                        peer.examined.filter(|_| *host_probe != HostCheckResult::Beats).into_iter().chain(limit).min();
                 }
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
@@ -167,7 +167,8 @@ impl Guard {
             (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => group.unstopped = false,
             (JobKind::Start, JobOutcome::Failed { .. }) => group.kept = false,
             (JobKind::Start, JobOutcome::Stuck { .. } | JobOutcome::Cancelled | JobOutcome::Found(_)) => {
-                (group.kept, group.unstopped) = (false, true);
+                group.kept = false;
+                group.unstopped = true;
             }
             _ => {}
         }
@@ -185,7 +186,8 @@ impl Guard {
                 self.groups[index].kept = true;
             }
             JobKind::Stop | JobKind::Yield => {
-                (self.groups[index].kept, self.groups[index].unstopped) = (false, true);
+                self.groups[index].kept = false;
+                self.groups[index].unstopped = true;
             }
             // These jobs take nothing over, so they are safe on any node.
             JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce => return Ok(()),
@@ -201,12 +203,14 @@ impl Guard {
     pub(crate) fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), GuardViolation> {
         let Some(index) = self.groups.iter().position(|g| g.id == group) else { return Ok(()) };
         self.check_peers(&self.groups[index], now)?;
-        (self.groups[index].kept, self.groups[index].unstopped) = (true, false);
+        self.groups[index].kept = true;
+        self.groups[index].unstopped = false;
         Ok(())
     }
 
     fn check_start(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
-        let (me, key) = (&self.me, &group.key);
+        let me = &self.me;
+        let key = &group.key;
         if group.kept {
             return Ok(());
         }
@@ -219,7 +223,8 @@ impl Guard {
 
     fn check_peers(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
         let broken = |rule, what| Err(GuardViolation { rule, what, about: u64::from(group.id.0), withhold: true });
-        let (me, key) = (&self.me, &group.key);
+        let me = &self.me;
+        let key = &group.key;
         for peer in &self.peers {
             let examined = if group.once { None } else { peer.examined };
             let early = [examined, peer.refused, peer.early].into_iter().flatten().min();
@@ -230,7 +235,8 @@ impl Guard {
             let Some((state, ago)) = peer.claim(group.id, group.at_home, self.judges_halves, now, dead) else {
                 continue;
             };
-            let (name, ago) = (&peer.name, ago.as_millis());
+            let name = &peer.name;
+            let ago = ago.as_millis();
             match state {
                 ClaimState::Idle | ClaimState::Want => {}
                 ClaimState::Stopping => {

@@ -210,7 +210,8 @@ impl LevelCase<'_> {
 
     /// Returns whether a node can start the group while its silent peer may still be running.
     fn fails_over_on_silence(&self, group: &GroupSafeguards) -> bool {
-        let (quorum, fence) = (self.safeguards.has_quorum(self.evidence), self.safeguards.has_fence(self.evidence));
+        let quorum = self.safeguards.has_quorum(self.evidence);
+        let fence = self.safeguards.has_fence(self.evidence);
         // A write grant from the quorum replaces fencing. Without a quorum, a safe replica waits for fencing or an
         // operator.
         let unfenced = (group.needs_grant && quorum) || (!fence && group.storage != StorageKind::Replica);

@@ -229,12 +229,14 @@ impl Observer {
 
 /// Updates a group's uptime tracker. Returns true if the group is found running although no start was observed.
 fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
-    let (group, me, now) = (&cluster.groups[index], &cluster.settings.me, cluster.clock.now);
+    let group = &cluster.groups[index];
+    let me = &cluster.settings.me;
+    let now = cluster.clock.now;
     let id = group.settings.id;
-    let ailing = group.hold().is_some_and(|hold| hold.deferred_failure.is_some());
+    let failing = group.hold().is_some_and(|hold| hold.deferred_failure.is_some());
     let node_in = |state| {
         let peer = || cluster.peers.values().find(|peer| peer.claim(id).is_some_and(|claim| claim.state == state));
-        if group.claim_state() == state && !ailing { Some(me) } else { peer().map(|peer| &peer.name) }
+        if group.claim_state() == state && !failing { Some(me) } else { peer().map(|peer| &peer.name) }
     };
     if let Some(node) =
         node_in(ClaimState::Running).or_else(|| cluster.legacy_peer().filter(|_| cluster.legacy_peer_holds(index)))

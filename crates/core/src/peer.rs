@@ -191,7 +191,8 @@ impl Peer {
     pub(crate) fn record_contact(&mut self, now: Moment) {
         let silence = SilenceTimer::starting(now);
         self.heard = LastContact { last: Some(now), silence, asked: HeartbeatRequests::default(), host_check: None };
-        (self.refused.streak, self.host_probe.outage) = (None, None);
+        self.refused.streak = None;
+        self.host_probe.outage = None;
         self.known_off = false;
         self.fencing.record_contact();
     }
@@ -209,7 +210,9 @@ impl Peer {
         if let Some(beat) = &self.incarnation.beat {
             self.unstopped.keep_from(beat);
         }
-        (self.presence, self.restart, self.state) = (presence, None, NodeState::Dead);
+        self.presence = presence;
+        self.restart = None;
+        self.state = NodeState::Dead;
         self.incarnation.window.forget_missing();
         self.incarnation.proof = LivenessProof::wanted(said);
     }
@@ -264,7 +267,11 @@ impl Peer {
 
     /// Whether the peer reports that our heartbeats are missing on one of its networks.
     pub(crate) fn misses_us(&self) -> bool {
-        self.incarnation.beat.as_ref().and_then(|beat| beat.neighbours.as_ref()).is_some_and(|outlook| outlook.misses)
+        self.incarnation
+            .beat
+            .as_ref()
+            .and_then(|beat| beat.neighbours.as_ref())
+            .is_some_and(|reachability| reachability.misses)
     }
 
     /// The number of ping nodes that the peer reaches, if it is alive and has the same configuration.
@@ -294,7 +301,8 @@ impl Peer {
         // No heartbeat requests were sent during our stall, so restart all checks.
         if let Some(stop) = &mut self.host_probe.outage {
             stop.silence.discount_stall(now, stall, long);
-            (stop.noticed, stop.host_check) = (now, HostCheckState::Wanted);
+            stop.noticed = now;
+            stop.host_check = HostCheckState::Wanted;
         }
     }
 

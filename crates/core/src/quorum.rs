@@ -153,7 +153,8 @@ impl QuorumState {
     pub(crate) fn forget_sent(&mut self) {
         self.sent.clear();
         // Every heartbeat of the new incarnation comes after the last isolation, so `rejoined` is not needed.
-        (self.announced, self.rejoined) = (None, None);
+        self.announced = None;
+        self.rejoined = None;
     }
 
     /// Drops the requests that were pending when the hands process died, since they will never be answered.
@@ -161,7 +162,9 @@ impl QuorumState {
         if self.vote.is_some_and(|word| word.withdrawal_ms > 0) {
             self.probes_lost = Some(now);
         }
-        (self.disk, self.store.asked, self.challenges.asked) = (RulePersistence::Unknown, None, None);
+        self.disk = RulePersistence::Unknown;
+        self.store.asked = None;
+        self.challenges.asked = None;
     }
 
     fn sent_at(&self, number: Sequence) -> Option<Moment> {

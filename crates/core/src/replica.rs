@@ -150,7 +150,9 @@ impl LocalReplica {
     }
 
     pub(crate) fn lose_hands(&mut self) {
-        (self.instruction, self.folder, self.seen) = (None, None, ObservedReplica::default());
+        self.instruction = None;
+        self.folder = None;
+        self.seen = ObservedReplica::default();
     }
 
     fn term(&self) -> GrantTerm {

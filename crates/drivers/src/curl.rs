@@ -136,7 +136,8 @@ impl Curl {
 }
 
 async fn head_and_tail(mut output: impl AsyncRead + Unpin, most: u64) -> io::Result<Vec<u8>> {
-    let (mut head, mut tail) = (Vec::new(), Vec::new());
+    let mut head = Vec::new();
+    let mut tail = Vec::new();
     (&mut output).take(most).read_to_end(&mut head).await?;
     while (&mut output).take(TAIL as u64).read_to_end(&mut tail).await? > 0 {
         tail.drain(..tail.len().saturating_sub(TAIL));

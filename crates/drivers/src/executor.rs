@@ -82,7 +82,8 @@ fn runners(
     copies: &BTreeMap<GroupId, GroupReplicas>,
 ) -> (BTreeMap<GroupId, Arc<GroupRunner>>, Vec<reload::RemovedGroup>) {
     let environment = Arc::new(ScriptEnvironment::new(configuration));
-    let (bus, core) = (SystemdBus::default(), &configuration.core);
+    let bus = SystemdBus::default();
+    let core = &configuration.core;
     let labels = systole_config::labels(&configuration.groups);
     let runner = |group: &ResourceGroup| {
         let group = &shared.commons.with_common_drivers(group);
@@ -274,8 +275,8 @@ impl Executor {
 }
 
 impl GroupExecutor for Executor {
-    fn carry_out(&mut self, errand: GroupRequest) {
-        match errand {
+    fn carry_out(&mut self, operation: GroupRequest) {
+        match operation {
             GroupRequest::Do(job) => self.run(job),
             GroupRequest::Keep { groups, since_ns } => self.renew_leases(&groups, since_ns),
             GroupRequest::Maintain { groups, since_ns, lifetime_s } => self.maintain(&groups, since_ns, lifetime_s),
@@ -353,7 +354,8 @@ impl GroupExecutor for Executor {
     /// timeouts. Returns whether every stop succeeded.
     async fn release_everything(&mut self) -> bool {
         self.copies.values().for_each(GroupReplicas::suspend);
-        let (left, mut spared) = (self.spares_for(), BTreeSet::new());
+        let left = self.spares_for();
+        let mut spared = BTreeSet::new();
         if let Some(left) = left {
             spared.clone_from(&self.spared.0);
             // Give even permanent addresses a lifetime, because no process may be left to remove them.

@@ -93,7 +93,8 @@ async fn member(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String
 
 /// Polls a started service to record the time of its first good response. Failures have no effect.
 async fn record_first_response(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> Infallible {
-    let (begun, deadline) = (Instant::now(), agent.check_timing().deadline);
+    let begun = Instant::now();
+    let deadline = agent.check_timing().deadline;
     let mut pause = SOON;
     while begun.elapsed() < SOON_ENOUGH {
         if let Some((question, _)) = runner.health_check(agent).await {
@@ -116,7 +117,8 @@ async fn record_first_response(runner: &GroupRunner, at: usize, agent: &ServiceA
 /// Polls the agent's status until it fails. The group's lock prevents overlapping calls.
 async fn poll_status(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
     let Some(period) = agent.interval().await else { return std::future::pending().await };
-    let (mut pause, mut halfway) = (FIRST.min(period), None);
+    let mut pause = FIRST.min(period);
+    let mut halfway = None;
     // Every replica script has a `status`, so a primary that fails before its first answer has failed.
     if !agent.status_is_exact() && agent.copy.is_none() && !runner.memory().reported_running.contains(&at) {
         if let Err(why) = wait_until_running(runner, at, agent, period, &mut halfway).await {
@@ -151,7 +153,8 @@ async fn wait_until_running(
     period: Duration,
     halfway: &mut Option<Instant>,
 ) -> Result<(), StatusFault> {
-    let (begun, mut unwatched) = (Instant::now(), ReportOnce::default());
+    let begun = Instant::now();
+    let mut unwatched = ReportOnce::default();
     let start_limit = agent.start_limit().await;
     let limit = runner.memory().ever_reported_running.contains(&at).then_some(start_limit);
     sleep(FIRST.min(period)).await;
@@ -193,7 +196,8 @@ async fn check_status(
     agent: &ServiceAgent,
     halfway: &mut Option<Instant>,
 ) -> Option<StatusFault> {
-    let (from, limit) = (Instant::now(), agent.status_limit().await);
+    let from = Instant::now();
+    let limit = agent.status_limit().await;
     let state = agent.status(&runner.turn).await;
     // For an OCF agent this state is a failure, not a transition.
     if let AgentStatus::Partial(state) = &state
@@ -225,8 +229,10 @@ async fn check_status(
 /// suit the service, so it counts only after it has passed once on this node.
 async fn question(runner: &GroupRunner, at: usize, agent: &ServiceAgent) -> String {
     let CheckTiming { period, deadline, settling } = agent.check_timing();
-    let (begun, turn) = (Instant::now(), &runner.turn);
-    let (mut unwatched, mut well) = (ReportOnce::default(), false);
+    let begun = Instant::now();
+    let turn = &runner.turn;
+    let mut unwatched = ReportOnce::default();
+    let mut well = false;
     let mut pause = FIRST.min(period);
     loop {
         sleep(pause).await;

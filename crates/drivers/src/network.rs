@@ -66,7 +66,8 @@ impl ServiceNetwork {
     /// Creates the interface for the addresses of all groups. With a lifetime, the kernel removes an address that is
     /// not renewed in time.
     pub fn new(services: Vec<IpAddr>, lifetime_s: Option<u32>, reports: UnboundedSender<TaskReport>) -> ServiceNetwork {
-        let (services, reporter) = (Arc::new(services.into_iter().collect()), NetworkReporter(reports));
+        let services = Arc::new(services.into_iter().collect());
+        let reporter = NetworkReporter(reports);
         let addresses = Locked::new(HeldAddresses::new(lifetime_s, &reporter));
         let probes = AddressProber::new(Arc::clone(&services));
         ServiceNetwork {
@@ -117,7 +118,9 @@ impl ServiceNetwork {
 
     /// Repeats the first announcement twice, and then once a minute.
     pub fn keep_announcing(&self, specs: Vec<AddressSpec>) -> Task {
-        let (addresses, reporter, [first, second, rest]) = (self.addresses.clone(), self.reporter.clone(), REPEATS);
+        let addresses = self.addresses.clone();
+        let reporter = self.reporter.clone();
+        let [first, second, rest] = REPEATS;
         Task::spawn(async move {
             for pause in [first, second].into_iter().chain(std::iter::repeat(rest)) {
                 tokio::time::sleep(pause).await;

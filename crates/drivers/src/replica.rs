@@ -53,7 +53,9 @@ impl GroupReplicas {
         }
         let label =
             systole_config::labels(&configuration.groups).remove(&group.key).unwrap_or_else(|| group.key.clone());
-        let (turn, reports, key) = (ProcessLock::default(), reports.clone(), group.key.clone());
+        let turn = ProcessLock::default();
+        let reports = reports.clone();
+        let key = group.key.clone();
         let course = ReplicaLoop {
             group: group.id,
             key,
@@ -104,7 +106,8 @@ impl ReplicaHandle {
     /// Waits until no other verb runs.
     pub async fn hold(&self) -> VerbGuard<'_> {
         self.copies.change(|inner| inner.busy += 1);
-        let (busy, turn) = (VerbGuard(self), self.copies.0.lock().course.turn.clone());
+        let busy = VerbGuard(self);
+        let turn = self.copies.0.lock().course.turn.clone();
         turn.wait().await;
         busy
     }

@@ -42,8 +42,8 @@ pub fn in_private_network<F: Future<Output = ()>>(body: impl FnOnce() -> F + Sen
 /// Like [`in_private_network`], with a custom time limit.
 pub fn in_private_network_for<F: Future<Output = ()>>(limit: Duration, body: impl FnOnce() -> F + Send + 'static) {
     // The limit is kept outside the runtime, whose clock the test may stop or skip.
-    let ((running, ended), (give_up, given_up)) =
-        (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel::<()>());
+    let (running, ended) = std::sync::mpsc::channel::<()>();
+    let (give_up, given_up) = tokio::sync::oneshot::channel::<()>();
     let thread = std::thread::spawn(move || {
         let _running = running;
         #[allow(deprecated)]

@@ -169,7 +169,8 @@ impl WitnessClient {
         &mut self,
         create: Option<NewStoreEntry>,
     ) -> Result<(StoreHead, EntryOrigin), StoreError> {
-        let (namespace, word) = (self.namespace().await?, random_token()?);
+        let namespace = self.namespace().await?;
+        let word = random_token()?;
         let listing = match create {
             None => self.read_row(namespace.row(StoreRow::Lease)).await?,
             Some(NewStoreEntry { number, out }) => {
@@ -193,7 +194,8 @@ impl WitnessClient {
     /// Tries to create write grant `number`, and returns the store's mark and the newest grant. An entry whose creator
     /// died before writing its name belongs to no node.
     async fn request_grant(&mut self, copy: GroupId, number: u64) -> Result<(u32, GrantTerm), StoreError> {
-        let (namespace, text) = (self.namespace().await?, format!("{} {ALONE}", self.me));
+        let namespace = self.namespace().await?;
+        let text = format!("{} {ALONE}", self.me);
         let listing = self.create(namespace.row(StoreRow::Grants(copy)), number, &digits(0), text).await?;
         let node = match listing.words()[..] {
             [_, maker, ALONE] => self.nodes.iter().find(|node| node.as_str() == maker),
@@ -269,12 +271,13 @@ pub fn serve(configuration: &Configuration, reports: UnboundedSender<TaskReport>
         None
     };
     let mut folder = WitnessClient::new(folder, &configuration.directory, &core.me, &core.nodes, "daemon");
-    let (asker, mut errands) = channel(1 + configuration.groups.len());
-    let (has_replicas, mut unsynced) = (core.groups.iter().any(|group| group.replica.is_some()), false);
+    let (asker, mut operations) = channel(1 + configuration.groups.len());
+    let has_replicas = core.groups.iter().any(|group| group.replica.is_some());
+    let mut unsynced = false;
     tokio::spawn(async move {
         let _login_check = login_check;
-        while let Some(errand) = errands.recv().await {
-            let reply = match errand {
+        while let Some(operation) = operations.recv().await {
+            let reply = match operation {
                 StoreRequest::Row(create) => {
                     let answer = folder.request_lease(create).await.map_err(|why| why.to_string());
                     *connected.lock() = answer.is_ok();

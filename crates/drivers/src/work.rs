@@ -55,7 +55,7 @@ pub enum FindingSource {
 /// Runs the resources of this node.
 pub trait GroupExecutor {
     /// Starts executing a request. The results of jobs and ARP probes arrive as reports.
-    fn carry_out(&mut self, errand: GroupRequest);
+    fn carry_out(&mut self, operation: GroupRequest);
     /// Keeps these groups running for `span` even if the heart process exits. An empty list means all groups.
     fn spare(&mut self, groups: &[GroupId], span: Duration);
     /// Returns how much longer any group is kept running without a heart process.

@@ -90,7 +90,8 @@ fn ensure_heart_is_dead(run_dir: &Path) -> anyhow::Result<()> {
 /// Tries each link until it opens or fails, which includes resolving `ucast` host names.
 fn open(media: &mut LinkSet, count: usize) -> anyhow::Result<()> {
     let (mut now, end) = (wait::monotonic_ns(), Instant::now() + OPEN_WITHIN);
-    let (mut opened, mut failed) = (0, BTreeMap::new());
+    let mut opened = 0;
+    let mut failed = BTreeMap::new();
     while opened + failed.len() < count && Instant::now() < end {
         for change in media.open_due(now) {
             match change.open {

@@ -134,7 +134,7 @@ impl Inbox {
                 value = &mut future => return Ok(value),
                 next = self.next() => match next {
                     InboxEvent::End | InboxEvent::HeartDied => return Err(next),
-                    InboxEvent::GroupRequest(errand) => self.held.push_back(errand),
+                    InboxEvent::GroupRequest(operation) => self.held.push_back(operation),
                 },
             }
         }
@@ -187,7 +187,7 @@ impl Inbox {
 
     fn handle_message(&mut self, message: ToHands) -> Option<InboxEvent> {
         match message {
-            ToHands::GroupRequest(errand) => return Some(InboxEvent::GroupRequest(errand)),
+            ToHands::GroupRequest(operation) => return Some(InboxEvent::GroupRequest(operation)),
             ToHands::Examine { node, addresses, span_ms } => {
                 self.neighbours.examine(node, addresses, Duration::from_millis(span_ms));
             }
@@ -250,8 +250,8 @@ impl Inbox {
         self.neighbours.set_host_probe(node, links, addresses);
     }
 
-    fn send_to_store(&self, errand: witness_store::StoreRequest) {
-        let _ = self.folder.as_ref().map(|folder| folder.try_send(errand));
+    fn send_to_store(&self, operation: witness_store::StoreRequest) {
+        let _ = self.folder.as_ref().map(|folder| folder.try_send(operation));
     }
 
     /// Passes an event to all its listeners.

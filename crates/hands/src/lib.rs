@@ -223,11 +223,11 @@ async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W) ->
     }
     loop {
         let next = match inbox.held.pop_front() {
-            Some(errand) => InboxEvent::GroupRequest(errand),
+            Some(operation) => InboxEvent::GroupRequest(operation),
             None => inbox.next().await,
         };
         match next {
-            InboxEvent::GroupRequest(errand) => work.carry_out(errand),
+            InboxEvent::GroupRequest(operation) => work.carry_out(operation),
             InboxEvent::End | InboxEvent::HeartDied => return next,
         }
     }

@@ -196,14 +196,16 @@ type Queues = Vec<(Recipient, Sender<Arc<Notification>>)>;
 
 impl NotifyDispatcher {
     fn new(ways: &Recipients, reach: NotifyChannels) -> NotifyDispatcher {
-        let (gather, ledger) =
-            (EventBatcher::new(ways.words.as_ref().clone()), NotificationLedger::new(ways.words.me.clone()));
-        let (words, ways) = (Arc::clone(&ways.words), Arc::clone(&ways.all));
+        let gather = EventBatcher::new(ways.words.as_ref().clone());
+        let ledger = NotificationLedger::new(ways.words.me.clone());
+        let words = Arc::clone(&ways.words);
+        let ways = Arc::clone(&ways.all);
         NotifyDispatcher { words, ways, reach, gather, ledger, elsewhere: PeerDeliveries::default(), left: Vec::new() }
     }
 
     async fn run(mut self, mut news: Receiver<NotifyInput>, around: DeliveryContext) {
-        let (mut workers, mut queues) = (Vec::new(), Queues::new());
+        let mut workers = Vec::new();
+        let mut queues = Queues::new();
         for way in self.ways.iter() {
             let (queue, notices) = channel(QUEUE);
             queues.push((way.clone(), queue));

@@ -16,7 +16,8 @@ const WAITING_MAX: usize = 64;
 
 /// Runs until either end is gone.
 pub async fn write(mut heart: impl AsyncWrite + Unpin, mut messages: UnboundedReceiver<ToHeart>) {
-    let (mut for_peers, mut next_at) = (VecDeque::new(), Instant::now());
+    let mut for_peers = VecDeque::new();
+    let mut next_at = Instant::now();
     loop {
         let message = tokio::select! {
             () = sleep_until(next_at), if !for_peers.is_empty() => for_peers.pop_front(),
@@ -55,11 +56,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn messages_for_peers_are_spaced_out_and_delay_no_other() {
-        let ((near, far), (sender, messages)) = (tokio::io::duplex(4096), tokio::sync::mpsc::unbounded_channel());
+        let (near, far) = tokio::io::duplex(4096);
+        let (sender, messages) = tokio::sync::mpsc::unbounded_channel();
         let to = |node| ToHeart::Lines { to: NodeName::new(node).unwrap(), body: PeerMessage::Died.body() };
         [to("beta"), to("gamma"), ToHeart::Here].into_iter().for_each(|message| sender.send(message).unwrap());
         tokio::spawn(write(near, messages));
-        let (mut lines, begun) = (BufReader::new(far).lines(), Instant::now());
+        let mut lines = BufReader::new(far).lines();
+        let begun = Instant::now();
         for (message, is_late) in [(to("beta"), false), (ToHeart::Here, false), (to("gamma"), true)] {
             let read: ToHeart = serde_json::from_str(&lines.next_line().await.unwrap().unwrap()).unwrap();
             assert_eq!((read, begun.elapsed() >= GAP), (message, is_late));

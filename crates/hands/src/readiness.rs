@@ -64,7 +64,8 @@ struct ReadinessEvidence {
 impl Readiness {
     /// Loads the proven targets from the state directory.
     pub fn open(begin: &StartupMessage, peers: PeerSender, reports: UnboundedSender<TaskReport>) -> Readiness {
-        let (me, file) = (begin.configuration.core.me.clone(), PortsFile::open(&begin.state_dir, reports.clone()));
+        let me = begin.configuration.core.me.clone();
+        let file = PortsFile::open(&begin.state_dir, reports.clone());
         let labels = systole_config::labels(&begin.configuration.groups);
         let mut addresses = BTreeMap::new();
         for group in &begin.configuration.groups {

@@ -71,7 +71,8 @@ pub fn begin(dir: &Path) -> StartupMessage {
         idle_fence_lines: Vec::new(),
         fences: vec![],
     };
-    let (state_dir, run_dir) = (dir.join("state"), dir.join("run"));
+    let state_dir = dir.join("state");
+    let run_dir = dir.join("run");
     let life = (Uuid(*b"sixteen of bytes"), Generation(5));
     StartupMessage {
         configuration,
@@ -121,8 +122,8 @@ impl crate::readiness::RunnerSource for Scripted {
 }
 
 impl GroupExecutor for Scripted {
-    fn carry_out(&mut self, errand: GroupRequest) {
-        match errand {
+    fn carry_out(&mut self, operation: GroupRequest) {
+        match operation {
             GroupRequest::Do(job) => {
                 self.note(format!("run {}", job.id.0));
                 if job.kind == JobKind::Start {
@@ -285,7 +286,8 @@ async fn the_log_goes_on_during_the_first_look_and_jobs_wait_for_its_end() {
 #[tokio::test]
 async fn questions_of_people_reach_heart_and_its_answers_them() {
     let mut heart = FakeHeart::ready().await;
-    let (mut one, mut two) = (heart.control().await, heart.control().await);
+    let mut one = heart.control().await;
+    let mut two = heart.control().await;
     one.write_all(b"{\"ask\":\"status\"}\n").await.unwrap();
     let ToHeart::Input(Input::Requested { id, ask: ClusterRequest::Status }) = heart.hear().await else {
         panic!("a status was asked")
@@ -371,7 +373,9 @@ async fn how_far_peers_were_heard_is_kept_beside_what_was_known() {
     let file = heart.dir.path().join("state/peers");
     let beta = NodeName::new("beta").unwrap();
     for number in [1, 1001] {
-        let (node, generation, sequence) = (beta.clone(), Generation(500), Sequence(number));
+        let node = beta.clone();
+        let generation = Generation(500);
+        let sequence = Sequence(number);
         let unstopped = [GroupId(10)].into();
         heart.say(&ToHands::RememberPeer { node, generation, sequence, unstopped }).await;
     }

@@ -89,8 +89,8 @@ mod tests {
     #[test]
     fn a_name_belongs_to_the_interface_that_has_it_now() {
         let mut links = InterfaceTracker::default();
-        let (gone, come) =
-            (|name: &str| InterfaceChange::Gone(name.into()), |name: &str| InterfaceChange::Appeared(name.into()));
+        let gone = |name: &str| InterfaceChange::Gone(name.into());
+        let come = |name: &str| InterfaceChange::Appeared(name.into());
         let carrier = |name: &str, is| InterfaceChange::Carrier(name.into(), is);
         assert_eq!(links.changed(2, "eth0".into(), true), [come("eth0"), carrier("eth0", true)]);
         assert_eq!(links.changed(2, "eth0".into(), false), [carrier("eth0", false)]);

@@ -21,7 +21,8 @@ impl LoadAverage {
     /// Returns the content without its newline, or `n/a` like Heartbeat.
     pub fn line(&mut self, now_ns: u64) -> String {
         if self.line.is_empty() || now_ns.saturating_sub(self.read_ns) >= FRESH_NS {
-            (self.line, self.read_ns) = (self.read(), now_ns);
+            self.line = self.read();
+            self.read_ns = now_ns;
         }
         self.line.clone()
     }

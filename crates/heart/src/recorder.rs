@@ -79,7 +79,10 @@ impl Recorder {
         };
         let origin = self.start.take().unwrap_or_else(middle);
         let program = systole_protocol::VERSION.to_owned();
-        (self.afresh, self.lost, self.bytes, self.hands_life) = (false, 0, 0, hands.life());
+        self.afresh = false;
+        self.lost = 0;
+        self.bytes = 0;
+        self.hands_life = hands.life();
         self.send(
             hands,
             &RecordingEntry::Head(Box::new(RecordingHeader {

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn a_flood_is_one_line_and_a_count() {
-        let (mut rejects, link) = (Rejects::default(), LinkName("eth0".into()));
+        let mut rejects = Rejects::default();
+        let link = LinkName("eth0".into());
         let first = rejects.note(&link, &DecodeError::Malformed, 1);
         assert!(first.is_some_and(|line| line.starts_with("eth0: 1 frame(s) refused (malformed)")));
         for _ in 0..10_000 {

@@ -284,7 +284,8 @@ impl LinkSet {
                 io::Result::Ok(())
             });
         }
-        (slot.again, slot.fault) = (None, Some(why));
+        slot.again = None;
+        slot.fault = Some(why);
         let device = slot.medium.device().map(str::to_owned);
         // Links that shared the receiving socket must be reopened too.
         for other in self.slots.iter_mut().filter(|s| device.is_some() && s.medium.device() == device.as_deref()) {
@@ -317,10 +318,13 @@ fn receive_datagrams(
     own: &[u8],
     mut each: impl FnMut(&[u8], DatagramInfo),
 ) -> io::Result<()> {
-    let (mut count, mut total, mut more) = (0, 0, true);
+    let mut count = 0;
+    let mut total = 0;
+    let mut more = true;
     while more && count < BURST && total < BURST_BYTES {
         more = udp.receive(batch, |bytes, received| {
-            (count, total) = (count + 1, total + bytes.len());
+            count = count + 1;
+            total = total + bytes.len();
             if bytes != own {
                 each(bytes, received);
             }

@@ -77,7 +77,8 @@ mod tests {
     #[test]
     fn the_files_are_found_in_either_place_and_those_that_nobody_reads_are_named() {
         let dir = tempfile::tempdir().unwrap();
-        let (old, debian) = (dir.path().join("ha.d"), dir.path().join("heartbeat"));
+        let old = dir.path().join("ha.d");
+        let debian = dir.path().join("heartbeat");
         let places = [old.as_path(), debian.as_path()];
         assert_eq!(in_force(places), old);
         assert!(!holds(&old));

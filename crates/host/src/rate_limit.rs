@@ -49,7 +49,9 @@ impl SlidingWindow {
 #[cfg(test)]
 #[test]
 fn a_place_in_the_window_is_free_again_after_its_span() {
-    let (mut window, begun, s) = (SlidingWindow::default(), Instant::now(), Duration::from_secs);
+    let mut window = SlidingWindow::default();
+    let begun = Instant::now();
+    let s = Duration::from_secs;
     let admitted = [0, 5, 9, 10, 14, 15].map(|at| window.admit(begun + s(at), (2, s(10))));
     assert_eq!(admitted, [true, true, false, true, false, true]);
 }

@@ -54,7 +54,8 @@ struct PoweredNode {
 
 impl LabNode {
     pub(crate) fn new(room: Arc<LabResources>, machine: MachineSpec) -> Result<LabNode> {
-        let (card, watch) = (LabInterface::new("eth0"), Vec::new());
+        let card = LabInterface::new("eth0");
+        let watch = Vec::new();
         let node = LabNode { running: None, machine, card, plugged: true, watch, direct: None, router: None, room };
         disk::format(&node.base(), node.name())
             .with_context(|| format!("cannot create the disk of {}", node.name()))?;
@@ -129,7 +130,8 @@ impl LabNode {
             bail!("{} is switched on already", self.name());
         }
         let text = |path: Option<&Path>| path.map(|p| p.to_string_lossy().into_owned()).unwrap_or_default();
-        let (root, disk) = (self.base().join("root"), self.base().join("disk"));
+        let root = self.base().join("root");
+        let disk = self.base().join("disk");
         let serial = text(self.machine.serial.as_ref().map(SerialEnd::path));
         let program = text(self.machine.program.as_deref());
         let arguments = [self.name(), &text(Some(&root)), &text(Some(&disk)), &program, &serial];

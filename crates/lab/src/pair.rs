@@ -39,8 +39,9 @@ pub struct PairOptions<'a> {
 
 impl Default for PairOptions<'_> {
     fn default() -> Self {
-        let (watched, patience) = (Some(BTreeSet::new()), Duration::from_secs(90));
-        PairOptions { names: NAMES, program: None, copied: false, serial: true, watched, timeout: patience }
+        let watched = Some(BTreeSet::new());
+        let timeout = Duration::from_secs(90);
+        PairOptions { names: NAMES, program: None, copied: false, serial: true, watched, timeout }
     }
 }
 
@@ -113,7 +114,8 @@ impl<M> LabPair<M> {
                 std::fs::copy(&program, &copy).with_context(|| format!("cannot copy {}", program.display()))?;
                 *program = copy;
             }
-            let (address, serial) = (format!("{}/24", side.of(NODE_ADDRESSES)), wiring.serial.then(|| serial.clone()));
+            let address = format!("{}/24", side.of(NODE_ADDRESSES));
+            let serial = wiring.serial.then(|| serial.clone());
             let mut node = lab.machine(MachineSpec { name, address, program, serial })?;
             if wiring.watched.is_some() {
                 node.watched_by(&holders)?;
@@ -123,7 +125,8 @@ impl<M> LabPair<M> {
             equip(node)
         };
         let [first, second] = cable.ends();
-        let (alpha, beta) = (member(PairSide::Alpha, first)?, member(PairSide::Beta, second)?);
+        let alpha = member(PairSide::Alpha, first)?;
+        let beta = member(PairSide::Beta, second)?;
         let client = lab.client(&format!("{CLIENT}/24"))?;
         Ok(LabPair { prober: HttpProber::default(), holders, alpha, beta, cable, client, lab, timeout: wiring.timeout })
     }

@@ -111,7 +111,8 @@ fn wait_for_processors() -> MutexGuard<'static, ()> {
 fn busy_during(time: Duration) -> u64 {
     let before = read_times();
     std::thread::sleep(time);
-    let (before, after) = (before, read_times());
+    let before = before;
+    let after = read_times();
     let all = after.0.saturating_sub(before.0);
     // If no tick has passed, assume full load.
     (after.1.saturating_sub(before.1) * 100).checked_div(all).unwrap_or(100)

@@ -37,7 +37,8 @@ impl LabOutput {
 /// Runs `command` to completion, with `limit` as the timeout.
 pub(crate) fn finish(stop: &StopSignal, mut command: Command, limit: Duration) -> Result<LabOutput> {
     // Use memory files instead of pipes, so that a daemon which inherits the descriptor cannot block the read.
-    let (mut out, mut err) = (memory()?, memory()?);
+    let mut out = memory()?;
+    let mut err = memory()?;
     command.stdin(Stdio::null()).stdout(out.try_clone()?).stderr(err.try_clone()?).process_group(0);
     let mut child = command.spawn().with_context(|| format!("cannot start {}", describe(&command)))?;
     if !exited(stop, &child, limit).inspect_err(|_| end(&mut child))? {

@@ -29,7 +29,8 @@ pub fn regenerate_tables(text: &str, program: &CliDefinitions) -> Result<String>
     ];
     let mut text = text.to_owned();
     for (name, table) in &tables {
-        let (begin, end) = (format!("<!-- {name}:begin -->\n"), format!("<!-- {name}:end -->"));
+        let begin = format!("<!-- {name}:begin -->\n");
+        let end = format!("<!-- {name}:end -->");
         let from = text.find(&begin).with_context(|| format!("{PAGE} lacks {begin}"))? + begin.len();
         let to = text.get(from..).and_then(|rest| rest.find(&end)).with_context(|| format!("{PAGE} lacks {end}"))?;
         text.replace_range(from..from + to, table);

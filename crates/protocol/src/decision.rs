@@ -137,7 +137,8 @@ pub enum StageKind {
 impl DecisionRecord {
     /// Creates a record without stages or an outcome.
     pub fn new(what: DecisionKind, at_ms: u64, why: String) -> DecisionRecord {
-        let (refused, stages) = (Vec::new(), Vec::new());
+        let refused = Vec::new();
+        let stages = Vec::new();
         DecisionRecord { what, at_ms, why, from: None, limit: None, outcome: None, refused, stages }
     }
 

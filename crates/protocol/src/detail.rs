@@ -84,8 +84,8 @@ impl FindingDetail {
     /// Returns the finding's key, whether it is only a remark, and its message.
     pub(super) fn words(&self) -> (FindingKey, bool, String) {
         match self {
-            FindingDetail::AddressConflict(rival) => {
-                (FindingKind::AddressConflict.of(&rival.by), false, rival.sentence())
+            FindingDetail::AddressConflict(conflicting) => {
+                (FindingKind::AddressConflict.of(&conflicting.by), false, conflicting.sentence())
             }
             FindingDetail::Fixed(PermanentAddress { address, interface, why }) => {
                 let text = format!(
@@ -106,7 +106,9 @@ impl FindingDetail {
 
 impl AddressConflict {
     fn sentence(&self) -> String {
-        let (by, lasts, ago) = (&self.by, span(self.for_ms), span(self.last_ms));
+        let by = &self.by;
+        let lasts = span(self.for_ms);
+        let ago = span(self.last_ms);
         match self.address {
             Some(address) if self.unanswered => format!(
                 "{by} answers this node, but not its service address {address} (for {lasts}); that host or a \

@@ -84,7 +84,7 @@ impl From<NodeFindings> for FindingsByKind {
         let mut all = FindingsByKind::default();
         for mut finding in found.findings {
             match finding.detail.take().map(|detail| *detail) {
-                Some(FindingDetail::AddressConflict(rival)) => all.address_conflicts.push(rival),
+                Some(FindingDetail::AddressConflict(conflicting)) => all.address_conflicts.push(conflicting),
                 Some(FindingDetail::Fixed(fixed)) => all.fixed.push(fixed),
                 Some(FindingDetail::Route(route)) => all.routes.push(route),
                 Some(FindingDetail::Service(service)) => all.services.push(service),
@@ -97,10 +97,12 @@ impl From<NodeFindings> for FindingsByKind {
 
 impl From<FindingsByKind> for NodeFindings {
     fn from(
-        FindingsByKind { address_conflicts: rivals, fixed, routes, services, findings }: FindingsByKind,
+        FindingsByKind { address_conflicts: conflicts, fixed, routes, services, findings }: FindingsByKind,
     ) -> NodeFindings {
-        let network =
-            rivals.into_iter().map(FindingDetail::AddressConflict).chain(fixed.into_iter().map(FindingDetail::Fixed));
+        let network = conflicts
+            .into_iter()
+            .map(FindingDetail::AddressConflict)
+            .chain(fixed.into_iter().map(FindingDetail::Fixed));
         let network = network.chain(routes.into_iter().map(FindingDetail::Route)).map(Finding::from);
         let services = services.into_iter().map(FindingDetail::Service).map(Finding::from);
         NodeFindings { findings: network.chain(findings).chain(services).collect() }

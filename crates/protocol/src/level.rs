@@ -159,7 +159,7 @@ impl LevelFaults {
         let is_broken = |check: &SafeguardCheck| check.safeguard == Safeguard::Quorum && !check.is_healthy();
         let unwitnessed = status.safeguards.iter().any(is_broken)
             || found.findings.iter().any(|finding| finding.about.kind == FindingKind::WitnessHost)
-            || status.quorum.as_ref().is_some_and(|voices| voices.rule == QuorumRule::Pair);
+            || status.quorum.as_ref().is_some_and(|quorum| quorum.rule == QuorumRule::Pair);
         let fence_untested = !fences.is_empty() && !FenceDeviceStatus::is_tested(fences);
         let replica_not_ready =
             status.safeguards.iter().any(|check| check.safeguard == Safeguard::Replica && !check.is_healthy());

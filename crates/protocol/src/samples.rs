@@ -9,7 +9,8 @@ pub fn status() -> ClusterStatus {
     let name = |name: &str| NodeName::new(name).unwrap();
     let link = |link: &str, ms| LinkStatus { link: LinkName(link.into()), up: true, last_beat_ms: Some(ms) };
     let medium = |link: &str, detail: &str| {
-        let (link, detail) = (LinkName(link.into()), detail.into());
+        let link = LinkName(link.into());
+        let detail = detail.into();
         LocalLinkStatus { link, open: true, detail, power: None, proven: false }
     };
     let me = NodeStatus {

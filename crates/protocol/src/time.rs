@@ -87,7 +87,8 @@ impl LocalTimestamp {
     }
 
     fn zone(self, between: &str) -> String {
-        let (sign, minutes) = (if self.0.offset < 0 { '-' } else { '+' }, self.0.offset.unsigned_abs() / 60);
+        let sign = if self.0.offset < 0 { '-' } else { '+' };
+        let minutes = self.0.offset.unsigned_abs() / 60;
         format!("{sign}{:02}{between}{:02}", minutes / 60, minutes % 60)
     }
 }

@@ -87,7 +87,8 @@ pub fn write(life: &[RecordingEntry], mut to: impl Write) -> std::io::Result<()>
 /// # Errors
 /// Returns the first difference, or the line at which the file is damaged.
 pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
-    let (mut line, mut bytes) = (1, Vec::new());
+    let mut line = 1;
+    let mut bytes = Vec::new();
     let Some(RecordingEntry::Head(head)) = next(&mut reader, line, &mut bytes)? else {
         return Err(damaged(line, "not a recording: the header is missing; use a file written by `systoled --record`"));
     };
@@ -97,7 +98,8 @@ pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
     let mut cluster = origin.cluster();
     let mut refusals = RecordedRefusals::of(&cluster);
     let mut before = VecDeque::new();
-    let (mut woken, mut awake) = (Moment::default(), Moment::default());
+    let mut woken = Moment::default();
+    let mut awake = Moment::default();
     loop {
         line += 1;
         match next(&mut reader, line, &mut bytes)? {
@@ -126,7 +128,8 @@ pub fn replay(mut reader: impl BufRead) -> Result<ReplaySummary, ReplayError> {
                 {
                     return Err(ReplayError::Oversleeps { line, led_to: Box::new(led_to.clone()) });
                 }
-                (woken, awake) = (sleep(&recorded).unwrap_or(woken), sleep(&replayed).unwrap_or(awake));
+                woken = sleep(&recorded).unwrap_or(woken);
+                awake = sleep(&replayed).unwrap_or(awake);
                 before.push_back(shown);
                 if before.len() > BEFORE {
                     before.pop_front();

@@ -21,7 +21,8 @@ fn format_1_snapshots_replay_identically() {
 #[test]
 fn a_status_may_have_fields_that_the_recording_lacks() -> Result<(), Box<dyn std::error::Error>> {
     let recording = include_str!("../recordings/serving.jsonl");
-    let (mut rest, mut bytes) = (recording.as_bytes(), Vec::new());
+    let mut rest = recording.as_bytes();
+    let mut bytes = Vec::new();
     let Some(RecordingEntry::Head(head)) = next(&mut rest, 1, &mut bytes)? else { panic!("no head") };
     let mut cluster = head.origin.cluster();
     while let Some(RecordingEntry::Turn(turn)) = next(&mut rest, 2, &mut bytes)? {

@@ -66,7 +66,8 @@ fn the_cheapest_plan_that_discards_no_commit_is_chosen() {
     let overridden = CommitEvidence { overridden: true, ..none };
     let replica = CommitEvidence { was_replica: true, ..none };
     let unwaited = CommitEvidence { unwaited_commits: true, ..none };
-    let (preserve, discard) = (RejoinPlan::Rebuild(OldData::Preserve), RejoinPlan::Rebuild(OldData::Discard));
+    let preserve = RejoinPlan::Rebuild(OldData::Preserve);
+    let discard = RejoinPlan::Rebuild(OldData::Discard);
     let diverged = LogRelation::Diverged { rewindable: true };
     for (relation, evidence, automatic, requested) in [
         (LogRelation::Prefix, replica, RejoinPlan::Follow, discard),

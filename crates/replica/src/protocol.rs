@@ -240,7 +240,8 @@ impl StepProgress {
     pub fn update(&mut self, detail: &str) {
         if self.printed.elapsed() >= Duration::from_secs(1) && self.detail != detail {
             step(format_args!("{}, {detail}", self.step));
-            (self.printed, self.detail) = (Instant::now(), detail.to_owned());
+            self.printed = Instant::now();
+            self.detail = detail.to_owned();
         }
     }
 }

@@ -26,7 +26,8 @@ impl Deadline {
     /// Restarts the deadline if `progress` has changed, so that only a stalled step times out.
     pub fn extend_on(&mut self, progress: &str) {
         if self.progress != progress {
-            (self.progress, self.progressed) = (progress.to_owned(), Instant::now());
+            self.progress = progress.to_owned();
+            self.progressed = Instant::now();
         }
     }
 

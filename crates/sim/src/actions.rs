@@ -186,7 +186,8 @@ impl SimWorld {
         }
         for (from, to) in pairs(self.nodes.len()).filter(|(from, to)| *from == node || *to == node) {
             let wire = self.wire(from, to, link);
-            (wire.cut_at, wire.broken_at) = (Some(now), Some(now));
+            wire.cut_at = Some(now);
+            wire.broken_at = Some(now);
         }
         if before != after {
             let interface = self.links[link].0.0.clone();
@@ -244,11 +245,18 @@ impl SimWorld {
                 }
             }
             for resource in &mut self.nodes[node].resources {
-                (resource.faults.start_fails, resource.faults.stop_fails) = (0, 0);
-                (resource.faults.hangs, resource.faults.slow) = (0, 0);
-                (resource.faults.start_lies, resource.faults.status_lies, resource.faults.dies) = (0, 0, 0);
-                (resource.faults.service_dies, resource.faults.service_hangs) = (0, 0);
-                (resource.faults.port_refuses, resource.faults.unreachable, resource.faults.stray) = (0, 0, 0);
+                resource.faults.start_fails = 0;
+                resource.faults.stop_fails = 0;
+                resource.faults.hangs = 0;
+                resource.faults.slow = 0;
+                resource.faults.start_lies = 0;
+                resource.faults.status_lies = 0;
+                resource.faults.dies = 0;
+                resource.faults.service_dies = 0;
+                resource.faults.service_hangs = 0;
+                resource.faults.port_refuses = 0;
+                resource.faults.unreachable = 0;
+                resource.faults.stray = 0;
                 // An agent that faked a start may fake its status too, so an operator starts that service by hand.
                 resource.holds |= std::mem::take(&mut resource.taken_away);
                 if std::mem::take(&mut resource.lied) && resource.job.is_none() {
@@ -257,7 +265,8 @@ impl SimWorld {
                 }
             }
             self.repair_disk_and_key(node);
-            let (now, life) = (self.now, self.nodes[node].incarnation);
+            let now = self.now;
+            let life = self.nodes[node].incarnation;
             self.nodes[node].paused_until = self.nodes[node].paused_until.map(|until| until.min(now + 10 * MS));
             if self.nodes[node].core.is_none() {
                 self.push(now + SECOND, ScheduledEvent::Boot { node, life });

@@ -24,7 +24,8 @@ impl DriftingClock {
     /// Returns the reading at a world time.
     pub fn shows(&self, world: u64) -> Moment {
         // Split off whole seconds so that the products fit 64 bits: this is a hot path.
-        let (seconds, rest) = ((world / BILLION) as i64, (world % BILLION) as i64);
+        let seconds = (world / BILLION) as i64;
+        let rest = (world % BILLION) as i64;
         let ahead = seconds * self.error + rest * self.error / BILLION as i64;
         Moment((self.offset + world.saturating_add_signed(ahead)).saturating_sub(self.stood))
     }

@@ -134,7 +134,9 @@ fn add_revert(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
     }
     let end = acts.last().map_or(0, |step| step.at_ms);
     let latest = if random.chance(700) { end.min(60_000) } else { end };
-    let (at_ms, node, back_ms) = (random.below(latest + 1), random.index(plan.count()), 1000 + random.below(29_000));
+    let at_ms = random.below(latest + 1);
+    let node = random.index(plan.count());
+    let back_ms = 1000 + random.below(29_000);
     let alone =
         SimAction::Fault { trouble: LastingFault::Alone { node }, ms: Some(back_ms + 500 + random.below(20_000)) };
     acts.extend([alone, SimAction::Revert { node, back_ms }].map(|act| TimedAction { at_ms, act }));
@@ -150,7 +152,8 @@ fn add_silent_failures(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction
     let end = acts.last().map_or(0, |step| step.at_ms);
     let serial = plan.links.iter().position(|(_, medium)| *medium != SimLinkKind::Lan);
     for _ in 0..1 + random.below(8) {
-        let (node, at_ms) = (random.index(plan.count()), random.below(end + 1));
+        let node = random.index(plan.count());
+        let at_ms = random.below(end + 1);
         let trouble = match (random.below(10), serial) {
             (0..5, _) => {
                 LastingFault::Port { node, link: random.index(plan.links.len().min(serial.unwrap_or(usize::MAX))) }
@@ -172,7 +175,8 @@ fn add_maintenance(seed: u64, plan: &ClusterPlan, acts: &mut Vec<TimedAction>) {
     }
     let end = acts.last().map_or(0, |step| step.at_ms);
     for _ in 0..1 + random.below(3) {
-        let (mut at_ms, for_ms) = (random.below(end + 1), 2000 + random.below(118_000));
+        let mut at_ms = random.below(end + 1);
+        let for_ms = 2000 + random.below(118_000);
         for _ in 0..1 + random.below(2) {
             let ask = ClusterRequest::Maintain { groups: vec![], for_ms: Some(for_ms), why: String::new() };
             acts.push(TimedAction { at_ms, act: SimAction::Ask { node: random.index(plan.count()), ask } });

@@ -65,7 +65,9 @@ pub fn hunt(which: &HuntOptions, tell: impl Fn(HuntUpdate<'_>)) -> HuntResults {
     let mut bag = HuntResults::default();
     std::thread::scope(|scope| {
         for _ in 0..which.jobs.max(1) {
-            let (sender, next, end) = (sender.clone(), &next, &end);
+            let sender = sender.clone();
+            let next = &next;
+            let end = &end;
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);

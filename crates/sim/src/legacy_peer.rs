@@ -223,7 +223,8 @@ impl HeartbeatModel {
                 self.timeout = deadtime_ms.map_or(self.settings.timing.deadtime(), Duration::from_millis);
             }
             MessageBody::ReqNodes => {
-                let (to, nodes) = (Some(self.other.clone()), self.settings.nodes.clone());
+                let to = Some(self.other.clone());
+                let nodes = self.settings.nodes.clone();
                 self.send(to, MessageBody::RepNodes { nodes, deleted: Vec::new() });
             }
             MessageBody::RepNodes { .. } if self.state == NodeState::Up => self.become_active(),

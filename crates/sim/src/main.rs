@@ -59,7 +59,8 @@ fn main() -> ExitCode {
         )
     };
     let flagged = |flag: &str| options.iter().any(|o| o == flag);
-    let (verbose, all) = (flagged("--verbose"), flagged("--all"));
+    let verbose = flagged("--verbose");
+    let all = flagged("--all");
     let run = KINDS.iter().find(|(flag, _)| flagged(flag)).map_or(systole_sim::run as Run, |(_, run)| *run);
     let options: Vec<&str> = options.iter().map(String::as_str).filter(|o| !is_flag(o)).collect();
     let values = match numbers(&options, known) {
@@ -119,7 +120,9 @@ fn figure() -> ExitCode {
 /// Explores all situations, several at a time.
 fn scopes(stride: usize, jobs: usize) -> ExitCode {
     let situations = ScopeSituation::all();
-    let (next, failed, cases) = (AtomicUsize::new(0), AtomicBool::new(false), AtomicU64::new(0));
+    let next = AtomicUsize::new(0);
+    let failed = AtomicBool::new(false);
+    let cases = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {

@@ -121,7 +121,8 @@ impl SimWorld {
         let now = self.now;
         let wire = self.wire(from, to, link);
         wire.cut = if on { wire.cut + 1 } else { wire.cut.saturating_sub(1) };
-        (wire.cut_at, wire.broken_at) = (Some(now), Some(now));
+        wire.cut_at = Some(now);
+        wire.broken_at = Some(now);
     }
 
     /// Starts or stops dropping heartbeats in one direction of one link.
@@ -190,7 +191,8 @@ impl SimWorld {
         if !self.passes(from, to, link) {
             return;
         }
-        let (weather, now) = (self.conditions, self.now);
+        let weather = self.conditions;
+        let now = self.now;
         let delay = match self.links[link].1 {
             SimLinkKind::Lan => {
                 let delay = self.random.span(0, 1) + self.random.below(weather.delay_ms * MS + 1);

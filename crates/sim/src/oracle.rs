@@ -184,7 +184,8 @@ impl InvariantOracle {
 
     /// Records that a node has lost track of its generations, so its numbers may go backwards at its next start.
     pub(crate) fn forgets(&mut self, node: usize, now: u64) {
-        (self.forgetful[node], self.forgot_at[node]) = (true, now);
+        self.forgetful[node] = true;
+        self.forgot_at[node] = now;
     }
 
     pub(crate) fn is_forgetful(&self, node: usize) -> bool {

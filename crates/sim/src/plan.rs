@@ -147,7 +147,8 @@ impl ClusterPlan {
         plan.expire = !(chance / 30).is_multiple_of(4);
         plan.refuses = (chance / 120).is_multiple_of(2);
         // Some clusters have no cable that signals power, or no neighbour other than the router.
-        (plan.null_modem, plan.direct) = ((chance / 240) % 4 < 3, (chance / 960).is_multiple_of(2));
+        plan.null_modem = (chance / 240) % 4 < 3;
+        plan.direct = (chance / 960).is_multiple_of(2);
         plan.neighbours = (chance / 1920) % 4 < 3;
         plan.icmp = !chance.is_multiple_of(7);
         plan.settings.iter_mut().for_each(|settings| settings.host_probe = chance % 11 > 1);
@@ -179,17 +180,19 @@ impl ClusterPlan {
     }
 
     /// Adds a witness to the pair.
-    pub fn witnessed_by(mut self, voice: &ThirdVoter) -> ClusterPlan {
+    pub fn witnessed_by(mut self, voter: &ThirdVoter) -> ClusterPlan {
         self.settings.iter_mut().for_each(|settings| {
-            settings.third = Some(QuorumSettings { voter: voice.clone(), digest: 7, extended: true })
+            settings.third = Some(QuorumSettings { voter: voter.clone(), digest: 7, extended: true })
         });
         self
     }
 
     pub(crate) fn add_replica(&mut self, group: usize, risk: bool) {
         for group in self.settings.iter_mut().filter_map(|settings| settings.groups.get_mut(group)) {
-            (group.replica, group.has_data) = (Some(ReplicaSettings { id: group.id, risk, reports: false }), true);
-            (group.warm, group.follows) = (false, false);
+            group.replica = Some(ReplicaSettings { id: group.id, risk, reports: false });
+            group.has_data = true;
+            group.warm = false;
+            group.follows = false;
         }
     }
 
@@ -274,7 +277,8 @@ pub(crate) fn groups_of(names: &[NodeName], count: usize) -> Vec<GroupSettings> 
         nodes.rotate_left(number % names.len());
         let key = format!("IPaddr2::192.0.2.{}/24/eth0", 36 + number);
         let id = GroupId::of_key(&key);
-        let (interfaces, retries) = (vec!["eth0".into()], RetryLimit::default());
+        let interfaces = vec!["eth0".into()];
+        let retries = RetryLimit::default();
         GroupSettings {
             id,
             key,

@@ -63,10 +63,13 @@ impl RehearsalCluster {
     /// # Errors
     /// A group is not running by then.
     pub fn start(plan: ClusterPlan) -> Result<RehearsalCluster, NeverServed> {
-        let (timing, cast) = (plan.timing(), representatives::GroupRepresentatives::whole(&plan));
+        let timing = plan.timing();
+        let cast = representatives::GroupRepresentatives::whole(&plan);
         let mut world = SimWorld::new(plan, 1, false);
-        (world.judged, world.rehearses) = (false, true);
-        (world.in_order, world.idle.enabled) = (true, true);
+        world.judged = false;
+        world.rehearses = true;
+        world.in_order = true;
+        world.idle.enabled = true;
         world.chronicle = Some(RunLog::default());
         (0..world.nodes.len()).for_each(|node| world.act(&SimAction::Boot { node }));
         let settled = 4 * nanos(timing.deadtime()) + 20 * SECOND;
@@ -156,7 +159,9 @@ fn parallel_map<T: Send>(
     let mut results: Vec<(usize, T)> = Vec::with_capacity(count);
     std::thread::scope(|scope| {
         for _ in 0..jobs.max(1) {
-            let (sender, next, work) = (sender.clone(), &next, &work);
+            let sender = sender.clone();
+            let next = &next;
+            let work = &work;
             scope.spawn(move || {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);

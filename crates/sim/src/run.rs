@@ -152,7 +152,8 @@ fn play_in(
         trace_statuses(&mut world);
     }
     let story = world.trace.take().unwrap_or_default();
-    let (starts, totals) = (world.starts, world.totals());
+    let starts = world.starts;
+    let totals = world.totals();
     let tape = world.tape.take();
     (
         RunReport {
@@ -236,7 +237,8 @@ pub(crate) fn converge(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     at_rest(world)?;
     check_served(world, Invariant::L2)?;
     world.demand_one_view(&(0..world.nodes.len()).collect::<Vec<_>>(), Invariant::S14);
-    let (before, home) = ((world.starts, world.stops), world.failbacks);
+    let before = (world.starts, world.stops);
+    let home = world.failbacks;
     world.run(2 * dead + 20 * SECOND)?;
     at_rest(world)?;
     check_served(world, Invariant::L2)?;

@@ -73,7 +73,8 @@ impl SimScenario {
                 let own = format!("{file}.{name}");
                 dir.join(&own).exists().then(|| text(dir, &own)).transpose()
             };
-            let (own_ha_cf, own_haresources) = (own("ha.cf")?, own("haresources")?);
+            let own_ha_cf = own("ha.cf")?;
+            let own_haresources = own("haresources")?;
             if own_ha_cf.is_none() && own_haresources.is_none() {
                 continue;
             }

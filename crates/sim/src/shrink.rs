@@ -74,7 +74,8 @@ impl Shrinker<'_> {
         self.plays += 1;
         match (self.play)(&script).filter(|violation| violation.invariant == self.invariant) {
             Some(violation) => {
-                (self.best, self.violation) = (script, violation);
+                self.best = script;
+                self.violation = violation;
                 true
             }
             None => false,

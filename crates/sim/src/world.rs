@@ -309,7 +309,8 @@ impl SimWorld {
         let chance = if self.fixed_first_sequence { 0 } else { drawn };
         let agreed =
             kept.agreed.unwrap_or(if kept.peers.is_empty() { QuorumRecord::UNKNOWN } else { QuorumRecord::default() });
-        let (generation, rights) = (Generation(kept.generation), kept.rights.clone());
+        let generation = Generation(kept.generation);
+        let rights = kept.rights.clone();
         let identity = NodeIdentity { uuid, generation, sequence_seed: chance, known, unstopped, agreed, rights };
         if let Some(tape) = &mut self.tape {
             tape.record_boot(index, &node.settings, &identity, node.clock.shows(now));
@@ -319,11 +320,15 @@ impl SimWorld {
         node.waiting.clear();
         self.answers[index].begin();
         node.places = KnownSources::default();
-        (node.wake, node.booted_at, node.paused_ns, node.paused_until) = (now, now, 0, None);
+        node.wake = now;
+        node.booted_at = now;
+        node.paused_ns = 0;
+        node.paused_until = None;
         node.away_at = Some(now);
         node.view.powered = true;
         node.view.live.fill(None);
-        let (generation, pulled) = (kept.generation, node.pulled.clone());
+        let generation = kept.generation;
+        let pulled = node.pulled.clone();
         self.oracle.booted(index, generation, now, &self.nodes[index].name);
         for (other, node) in self.nodes.iter().enumerate() {
             kept.peers.get(&node.name).into_iter().for_each(|known| self.oracle.remembers(index, other, known));

@@ -56,7 +56,8 @@ fn timelines_are_independent_of_the_seed_without_random_faults() {
         }
         let mut scenario = SimScenario::read(&dir).unwrap();
         scenario.story.dice += 1000;
-        let (expected, told) = (fs::read_to_string(dir.join("expected.txt")).unwrap(), scenario.play().told);
+        let expected = fs::read_to_string(dir.join("expected.txt")).unwrap();
+        let told = scenario.play().told;
         if told != expected {
             writeln!(complaints, "\n== {} ==\n{}", dir.display(), difference(&expected, &told)).unwrap();
         }
@@ -115,11 +116,14 @@ fn difference(expected: &str, came: &str) -> String {
                 if left == right { common[i + 1][j + 1] + 1 } else { common[i + 1][j].max(common[i][j + 1]) };
         }
     }
-    let (mut i, mut j, mut text) = (0, 0, String::from("- expected, + actual\n"));
+    let mut i = 0;
+    let mut j = 0;
+    let mut text = String::from("- expected, + actual\n");
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             writeln!(text, "  {}", old[i]).unwrap();
-            (i, j) = (i + 1, j + 1);
+            i = i + 1;
+            j = j + 1;
         } else if j == new.len() || i < old.len() && common[i + 1][j] >= common[i][j + 1] {
             writeln!(text, "- {}", old[i]).unwrap();
             i += 1;

@@ -95,14 +95,16 @@ fn add_and_announce(count: u32) -> Duration {
 }
 
 fn add_only(count: u32) -> Duration {
-    let (all, mut netlink) = (absent(count), Netlink::open().unwrap());
+    let all = absent(count);
+    let mut netlink = Netlink::open().unwrap();
     let begin = Instant::now();
     add(&mut netlink, &all);
     begin.elapsed()
 }
 
 fn remove_only(count: u32) -> Duration {
-    let (all, mut netlink) = (absent(count), Netlink::open().unwrap());
+    let all = absent(count);
+    let mut netlink = Netlink::open().unwrap();
     add(&mut netlink, &all);
     let begin = Instant::now();
     remove(&mut netlink, &all);
@@ -110,7 +112,8 @@ fn remove_only(count: u32) -> Duration {
 }
 
 fn announce_only(count: u32) -> Duration {
-    let (all, announcer) = (addresses(count), Announcer::open("left").unwrap());
+    let all = addresses(count);
+    let announcer = Announcer::open("left").unwrap();
     let begin = Instant::now();
     all.iter().for_each(|a| announcer.announce(a.ip).unwrap());
     begin.elapsed()

@@ -47,7 +47,8 @@ impl Announcer {
         // repeats make up for.
         let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BUFFER);
         let router = is_router(&interface.name);
-        let (arp, ipv6) = (link_address(interface.index, ETH_P_ARP)?, link_address(interface.index, ETH_P_IPV6)?);
+        let arp = link_address(interface.index, ETH_P_ARP)?;
+        let ipv6 = link_address(interface.index, ETH_P_IPV6)?;
         Ok(Announcer { socket, mac, router, arp, ipv6 })
     }
 

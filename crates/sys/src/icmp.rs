@@ -80,7 +80,8 @@ impl EchoSocket {
         }
         let packet = self.buffer.get_mut(..HEADER + payload.len()).ok_or(io::ErrorKind::InvalidInput)?;
         let (header, body) = packet.split_at_mut(HEADER);
-        let ([i, d], [s, q]) = (self.id.to_be_bytes(), sequence.to_be_bytes());
+        let [i, d] = self.id.to_be_bytes();
+        let [s, q] = sequence.to_be_bytes();
         header.copy_from_slice(&[ECHO_REQUEST, 0, 0, 0, i, d, s, q]);
         body.copy_from_slice(payload);
         let sum = checksum(packet).to_be_bytes();

@@ -130,7 +130,8 @@ impl Netlink {
         };
         // The kernel handles requests in order and reports only failures, except for the last request, whose reply ends
         // the batch.
-        let (mut results, mut ended) = (vec![Ok(()); batch.len()], batch.is_empty());
+        let mut results = vec![Ok(()); batch.len()];
+        let mut ended = batch.is_empty();
         while !ended {
             let read = self.socket.read(|message| {
                 if let NetlinkPayload::Ack(result) = message.step {

@@ -62,7 +62,8 @@ impl SynProbe {
         let segment = |sum: u16| {
             let ports = [self.from.port().to_be_bytes(), port.to_be_bytes()].concat();
             let offset_flags_window = [(LENGTH / 4) << 4, SYN, 0xff, 0xff];
-            let (sequence, sum) = (self.sequence.to_be_bytes(), sum.to_be_bytes());
+            let sequence = self.sequence.to_be_bytes();
+            let sum = sum.to_be_bytes();
             [&ports[..], &sequence, &[0; 4], &offset_flags_window, &sum, &[0; 2], &MSS_OPTION].concat()
         };
         // The pseudo-headers of both families have the same sum: the addresses, protocol 6 and the length.
@@ -74,7 +75,8 @@ impl SynProbe {
 
     /// The answers that have arrived since the last call.
     pub fn answers(&self) -> Vec<(u16, PortState)> {
-        let (mut answers, mut packet) = (Vec::new(), [0; 128]);
+        let mut answers = Vec::new();
+        let mut packet = [0; 128];
         for _ in 0..BURST {
             match (&self.raw).read(&mut packet) {
                 Ok(length) => answers.extend(packet.get(..length).and_then(|packet| self.answer(packet))),

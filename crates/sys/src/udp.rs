@@ -106,7 +106,8 @@ impl UdpLink {
     /// Fails if the socket cannot be duplicated.
     pub fn rejoin_task(&self) -> io::Result<impl FnOnce() -> io::Result<()> + Send + 'static> {
         let socket = socket2::Socket::from(self.as_fd().try_clone_to_owned()?);
-        let (group, device) = (self.to.ip(), socket.device()?);
+        let group = self.to.ip();
+        let device = socket.device()?;
         Ok(move || {
             let IpAddr::V4(group) = group else { return Ok(()) };
             let name = device.map(|name| String::from_utf8_lossy(&name).into_owned()).unwrap_or_default();

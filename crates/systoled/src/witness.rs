@@ -48,15 +48,14 @@ pub fn run(paths: &Paths) -> ExitCode {
 
 async fn serve(paths: &Paths) -> anyhow::Result<()> {
     let listen = |kind| signal(kind).context("cannot install signal handlers");
-    let (mut terminated, mut interrupted) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
+    let mut terminated = listen(SignalKind::terminate())?;
+    let mut interrupted = listen(SignalKind::interrupt())?;
     let _hung_up = listen(SignalKind::hangup())?;
     let _lock = systole_host::machine::running::lock(&paths.run_dir)?;
     let control = socket::bind(&paths.control(), socket::READERS).await?;
-    let (pairs, mut duties, mut ports) = (
-        Rc::new(RefCell::new(ServedPairs::new(&paths.state_dir))),
-        PairConfigs::below(paths.config()),
-        BTreeSet::new(),
-    );
+    let pairs = Rc::new(RefCell::new(ServedPairs::new(&paths.state_dir)));
+    let mut duties = PairConfigs::below(paths.config());
+    let mut ports = BTreeSet::new();
     pairs.borrow_mut().change(duties.changes());
     open(&pairs, &mut ports)?;
     spawn_local(serve_control(control, Rc::clone(&pairs)));

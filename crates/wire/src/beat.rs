@@ -85,9 +85,9 @@ pub(crate) fn encode(beat: &Beat) -> String {
         out.extend([" w=", waits.node.as_str(), "/"]);
         push_hex(&mut out, u64::from(waits.for_ms));
     }
-    if let Some(outlook) = &beat.neighbours {
-        out.push_str(if outlook.misses { " o=1" } else { " o=0" });
-        for seen in &outlook.seen {
+    if let Some(reachability) = &beat.neighbours {
+        out.push_str(if reachability.misses { " o=1" } else { " o=0" });
+        for seen in &reachability.seen {
             out.push('/');
             push_digits(&mut out, u64::from(seen.id), 8);
             out.push(if seen.answers { '+' } else { '-' });
@@ -204,9 +204,16 @@ fn parse(text: &str) -> Option<Beat> {
     let version = decimal(words.next()?)?;
     let mut digest = None;
     let mut stalled = None;
-    let (mut leaving, mut vote) = (None, None);
-    let (mut pings, mut back_within_ms, mut outlook, mut maintenance) = (None, None, None, None);
-    let (mut hears, mut claims, mut waits, mut copies) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut leaving = None;
+    let mut vote = None;
+    let mut pings = None;
+    let mut back_within_ms = None;
+    let mut reachability = None;
+    let mut maintenance = None;
+    let mut hears = Vec::new();
+    let mut claims = Vec::new();
+    let mut waits = Vec::new();
+    let mut copies = Vec::new();
     for word in words {
         let (name, Some(value)) = cut(word, b'=') else { return None };
         match name {
@@ -216,7 +223,7 @@ fn parse(text: &str) -> Option<Beat> {
             "p" if version >= BEAT_WITH_PINGS => once(&mut pings, u16::try_from(hex(value)?).ok()?)?,
             "b" if version >= BEAT_WITH_RESTART => once(&mut back_within_ms, u32::try_from(hex(value)?).ok()?)?,
             "w" if version >= BEAT_WITH_RESTART && waits.len() < HEARS_MAX => waits.push(parse_waits(value, version)?),
-            "o" if version >= BEAT_WITH_NEIGHBOURS => once(&mut outlook, parse_reachability(value, version)?)?,
+            "o" if version >= BEAT_WITH_NEIGHBOURS => once(&mut reachability, parse_reachability(value, version)?)?,
             "m" if version >= BEAT_WITH_NEIGHBOURS => once(&mut maintenance, parse_maintenance(value, version)?)?,
             "v" if version >= BEAT_WITH_VOTE => once(&mut vote, vote::parse(value, version)?)?,
             "c" if version >= BEAT_WITH_REPLICAS && copies.len() < CLAIMS_MAX => {
@@ -236,7 +243,8 @@ fn parse(text: &str) -> Option<Beat> {
     if !(all_different(nodes) && all_different(awaited) && all_different(groups) && all_different(replicas)) {
         return None;
     }
-    let (stalled_ms, leaving) = (stalled.unwrap_or(0), leaving.unwrap_or(false));
+    let stalled_ms = stalled.unwrap_or(0);
+    let leaving = leaving.unwrap_or(false);
     Some(Beat {
         version,
         configuration: digest?,
@@ -245,7 +253,7 @@ fn parse(text: &str) -> Option<Beat> {
         pings,
         back_within_ms,
         waits,
-        neighbours: outlook,
+        neighbours: reachability,
         maintenance,
         vote,
         copies,
@@ -258,13 +266,15 @@ fn parse(text: &str) -> Option<Beat> {
 fn parse_hears(value: &str, version: u16) -> Option<PeerAck> {
     let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let node = node(parts.next()?)?;
-    let (generation, sequence) = (Generation(hex(parts.next()?)?), Sequence(hex(parts.next()?)?));
+    let generation = Generation(hex(parts.next()?)?);
+    let sequence = Sequence(hex(parts.next()?)?);
     (version > BEAT_VERSION || parts.next().is_none()).then_some(PeerAck { node, generation, sequence })
 }
 
 fn parse_waits(value: &str, version: u16) -> Option<RestartWait> {
     let mut parts = SplitParts { rest: Some(value), mark: b'/' };
-    let (node, for_ms) = (node(parts.next()?)?, u32::try_from(hex(parts.next()?)?).ok()?);
+    let node = node(parts.next()?)?;
+    let for_ms = u32::try_from(hex(parts.next()?)?).ok()?;
     (version > BEAT_VERSION || parts.next().is_none()).then_some(RestartWait { node, for_ms })
 }
 
@@ -287,7 +297,8 @@ fn parse_maintenance(value: &str, version: u16) -> Option<MaintenanceRecord> {
     let mut parts = SplitParts { rest: Some(value), mark: b'/' };
     let number = hex(parts.next()?)?;
     let mut span = || u32::try_from(hex(parts.next()?)?).ok();
-    let (left_ms, echo_ms) = (span()?, span()?);
+    let left_ms = span()?;
+    let echo_ms = span()?;
     let why = free_text(parts.next()?)?;
     let mut groups = Vec::new();
     for part in parts {
@@ -306,7 +317,8 @@ pub(crate) fn free_text(spelled: &str) -> Option<String> {
 }
 
 fn free_text_within(spelled: &str, max_bytes: usize) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), spelled.bytes());
+    let mut bytes = Vec::new();
+    let mut rest = spelled.bytes();
     while let Some(byte) = rest.next() {
         bytes.push(match byte {
             b'%' => {

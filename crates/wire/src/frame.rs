@@ -183,7 +183,8 @@ impl Frame {
         if self.places.len() >= FIELDS_MAX {
             return Err(FieldError::TooMany);
         }
-        let (bytes, binary) = (value.bytes(), matches!(value, FieldValue::Binary(_)));
+        let bytes = value.bytes();
+        let binary = matches!(value, FieldValue::Binary(_));
         if !binary && bytes.iter().fold(0, |bad, b| bad | u8::from(*b == 0) | u8::from(*b == NEWLINE_SUBSTITUTE)) > 0 {
             return Err(FieldError::BadText);
         }
@@ -192,7 +193,9 @@ impl Frame {
             return Err(FieldError::TooLong);
         }
         // These casts cannot truncate: the name length and the total size were checked above.
-        let (start, value_len, name_len) = (self.bytes.len() as u32, bytes.len() as u32, name.len() as u8);
+        let start = self.bytes.len() as u32;
+        let value_len = bytes.len() as u32;
+        let name_len = name.len() as u8;
         self.weight = weight;
         self.names |= key.bit();
         self.places.push(FieldLocation { key, start, value_len, name_len, binary });

@@ -130,7 +130,8 @@ fn put_netstring(out: &mut Vec<u8>, before: &[u8], content: &[u8]) {
 /// Appends a decimal length. Six digits are enough for any frame.
 fn put_decimal(out: &mut Vec<u8>, number: usize) {
     let mut digits = [b'0'; 6];
-    let (mut rest, mut used) = (number, 0usize);
+    let mut rest = number;
+    let mut used = 0usize;
     for digit in digits.iter_mut().rev() {
         *digit = b'0'.wrapping_add((rest % 10) as u8);
         used = used.saturating_add(1);

@@ -41,7 +41,8 @@ fn encode(remarks: &ObserverRemarks) -> String {
         let _ = write!(out, " {word}={index:x}/{mark:08x}");
     }
     for (GroupId(group), UptimePeriod { on, for_ms, exact }) in &remarks.periods {
-        let (word, longer) = (if on.is_some() { 'r' } else { 'd' }, if *exact { "" } else { "+" });
+        let word = if on.is_some() { 'r' } else { 'd' };
+        let longer = if *exact { "" } else { "+" };
         let _ = write!(out, " {word}={group:08x}/{for_ms:x}{longer}");
     }
     out

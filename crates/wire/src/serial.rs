@@ -116,7 +116,8 @@ impl TextStream {
         decode: impl FnMut(&[u8]) -> Result<T, DecodeError>,
     ) -> Option<Result<T, DecodeError>> {
         let line = self.buffer.get(start..end).unwrap_or_default();
-        let (begins, ends) = (line.ends_with(START), line.starts_with(END));
+        let begins = line.ends_with(START);
+        let ends = line.starts_with(END);
         match self.body {
             Some(body) if ends => {
                 let result = self.finish_frame(body, start, decode);
@@ -153,7 +154,9 @@ impl TextStream {
 
     /// Starts a frame at the next unscanned line.
     fn begin(&mut self) {
-        (self.body, self.again, self.garbage) = (Some(self.seen), None, false);
+        self.body = Some(self.seen);
+        self.again = None;
+        self.garbage = false;
         self.done = self.seen;
     }
 
@@ -180,7 +183,10 @@ impl TextStream {
 
     /// Discards everything before `place` and reads a new frame from there.
     fn restart(&mut self, place: usize) {
-        (self.seen, self.searched, self.done, self.body) = (place, place, place, Some(place));
+        self.seen = place;
+        self.searched = place;
+        self.done = place;
+        self.body = Some(place);
     }
 
     /// Discards an unterminated frame or line that exceeds the maximum frame size.
@@ -194,7 +200,10 @@ impl TextStream {
         }
         // Keep the last bytes, which may be part of a start marker.
         let keep = self.buffer.len().saturating_sub(START.len());
-        (self.seen, self.done, self.body, self.again) = (keep, keep, None, None);
+        self.seen = keep;
+        self.done = keep;
+        self.body = None;
+        self.again = None;
         let known = std::mem::replace(&mut self.garbage, true);
         (!known).then_some(Err(DecodeError::TooLong))
     }

@@ -70,7 +70,8 @@ impl WireSession {
     pub fn new(keys: KeyRing, me: &NodeName, nodes: &[NodeName], life: u64) -> WireSession {
         let peers = nodes.iter().filter(|node| *node != me).map(PeerSessions::new).collect();
         let header = SealedHeader { sender: sealed::sender(me), session: life, number: 0 };
-        let (ciphers, said) = (CipherCache::default(), SentNumbers::default());
+        let ciphers = CipherCache::default();
+        let said = SentNumbers::default();
         WireSession { keys, ciphers, me: me.clone(), header, sent: said, template: None, template_number: 0, peers }
     }
 
@@ -86,7 +87,8 @@ impl WireSession {
     /// would otherwise reuse its nonces.
     pub fn renew_id(&mut self, life: u64) {
         self.header = SealedHeader { session: life, number: 0, ..self.header };
-        (self.template, self.template_number) = (None, 0);
+        self.template = None;
+        self.template_number = 0;
         self.peers.iter_mut().for_each(|peer| peer.confirmed = None);
     }
 
@@ -106,7 +108,8 @@ impl WireSession {
 
     /// Replaces the keys. Frame numbers and templates carry over, so a rotation loses no frame.
     pub fn use_keys(&mut self, keys: KeyRing) {
-        (self.keys, self.ciphers) = (keys, CipherCache::default());
+        self.keys = keys;
+        self.ciphers = CipherCache::default();
     }
 
     /// Encodes a message as a datagram, and also for serial links if `line` is set.

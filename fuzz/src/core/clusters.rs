@@ -6,7 +6,7 @@ use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use systole_core::replica::grant::{CopySettings};
-use systole_core::quorum::vote::{Agreed, Third, ThirdVoice};
+use systole_core::quorum::vote::{Agreed, Third, ThirdVoter};
 use systole_core::{
     Cluster, Condition, Failback, Generation, GroupId, GroupSettings, Identity, Input, LinkName, Moment, NodeName,
     Output, Probing, Retries, Sequence, Settings, Timing, Uuid,
@@ -59,12 +59,12 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
         false => BTreeMap::new(),
     };
     let every = Duration::from_secs(2);
-    let folder = ThirdVoice::Folder { name: "dir:/nas".into(), look_every: every, challenge_every: every };
-    let voice = match count {
-        2 => bytes.choose(&[None, None, Some(ThirdVoice::Machine(name(NAMES[2]))), Some(folder)])?.clone(),
-        _ => (count == 3).then_some(ThirdVoice::Node),
+    let folder = ThirdVoter::Folder { name: "dir:/nas".into(), look_every: every, challenge_every: every };
+    let voter = match count {
+        2 => bytes.choose(&[None, None, Some(ThirdVoter::Machine(name(NAMES[2]))), Some(folder)])?.clone(),
+        _ => (count == 3).then_some(ThirdVoter::Node),
     };
-    let third = voice.map(|voice| Third { voice, digest: 7, extended: true });
+    let third = voter.map(|voter| Third { voter, digest: 7, extended: true });
     let agreed = Agreed { number: bytes.int_in_range(0..=4)?, ..Agreed::default() };
     let fenced = if bytes.ratio(1, 4)? { nodes.clone() } else { Vec::new() };
     let rights = if bytes.ratio(1, 2)? { [(GroupId::of_key(KEYS[0]), record(bytes)?)].into() } else { BTreeMap::new() };
@@ -113,7 +113,7 @@ fn settings(
         groups,
         pings: PINGS.iter().take(pings).map(|ping| name(ping)).collect(),
         outside: true,
-        pulse: true,
+        host_probe: true,
         continuity: true,
         deadping: deadtime,
         third: None,

@@ -9,8 +9,8 @@ use systole_core::message::Hold;
 use systole_core::quorum::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
 use systole_core::{
     Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
-    JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Outlook, Outsider, Pause, Place, Power,
-    Protocol, Pulse, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
+    JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Reachability, Outsider, Pause, Place, Power,
+    Protocol, HostProbe, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
 };
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
@@ -66,16 +66,16 @@ fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
             let found = (newest(bytes)?, *bytes.choose(&[Made::AsAsked, Made::Against, Made::Otherwise])?);
             Input::Reply(Reply::Folder { answer: if bytes.ratio(7, 8)? { Ok(found) } else { Err(info(bytes)?) } })
         }
-        3 => Input::Reply(Reply::Pulse {
+        3 => Input::Reply(Reply::HostProbe {
             node: Some(node(bytes)?.1),
             echo: *bytes.choose(&[Echo::Missing, Echo::Answers(Protocol::Icmp)])?,
         }),
         0 => Input::Power { link: link(bytes)?, power: *bytes.choose(&[Power::On, Power::Lost, Power::Unreported])? },
         1 => {
-            let none = Pulse::None { witnessed: bytes.arbitrary()? };
+            let none = HostProbe::None { witnessed: bytes.arbitrary()? };
             Input::Reply(Reply::Examined {
                 node: node(bytes)?.1,
-                pulse: *bytes.choose(&[none, Pulse::Beats, Pulse::Unknown])?,
+                host_probe: *bytes.choose(&[none, HostProbe::Beats, HostProbe::Unknown])?,
             })
         }
         _ => {
@@ -272,7 +272,7 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         back_within_ms: *bytes.choose(&[None, None, None, Some(0), Some(5000), Some(u32::MAX)])?,
         waits: if bytes.ratio(3, 4)? { vec![] } else { vec![Waits { node: name(NAMES[0]), for_ms: 30_000 }] },
         pings: *bytes.choose(&[None, None, Some(0), Some(1), Some(2), Some(u16::MAX)])?,
-        outlook: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
+        reachability: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
         maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
         copies: replicas::words(bytes)?,
@@ -318,9 +318,9 @@ fn newest(bytes: Bytes<'_, '_>) -> Result<Newest> {
     Ok(Newest { mark: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
 }
 
-fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<Outlook> {
+fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<Reachability> {
     let seen = (1..4).map(|id| Ok(Seen { id, answers: bytes.arbitrary()? })).collect::<Result<_>>()?;
-    Ok(Outlook { misses: bytes.arbitrary()?, seen })
+    Ok(Reachability { misses: bytes.arbitrary()?, seen })
 }
 
 fn pause(bytes: Bytes<'_, '_>) -> Result<Pause> {

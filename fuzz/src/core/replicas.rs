@@ -24,7 +24,8 @@ pub fn record(bytes: &mut Unstructured<'_>) -> Result<Record> {
 pub fn words(bytes: &mut Unstructured<'_>) -> Result<Vec<CopyWord>> {
     let count = bytes.int_in_range(0..=KEYS.len())?;
     let word = |key: &&str| {
-        let (line, asks) = (line(bytes, &[0, 1, 2, 3, 4, Line::NUMBER_MAX - 1, u64::MAX])?, record(bytes)?.asks);
+        let line = line(bytes, &[0, 1, 2, 3, 4, Line::NUMBER_MAX - 1, u64::MAX])?;
+        let asks = record(bytes)?.asks;
         Ok(CopyWord { copy: GroupId::of_key(key), line, asks, complete: bytes.arbitrary()? })
     };
     KEYS.iter().take(count).map(word).collect()

@@ -163,7 +163,9 @@ impl Mutant {
             bail!("`at` marks nothing with « and »");
         };
         let lines = |text: &str| text.replace("\\n", "\n");
-        let (before, old, after) = (lines(before), lines(old), lines(after));
+        let before = lines(before);
+        let old = lines(old);
+        let after = lines(after);
         let context = format!("{before}{old}{after}");
         let mut found = text.match_indices(context.as_str()).map(|(start, _)| start);
         match (found.next(), found.next()) {

@@ -46,7 +46,8 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let silent = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
     let silent: Vec<usize> = silent.map(|(index, _)| index + 1).collect();
     println!("| mutant | found by | seconds |\n| --- | --- | --- |");
-    let (mut tried, mut survived) = (0, Vec::new());
+    let mut tried = 0;
+    let mut survived = Vec::new();
     for (number, mutant) in (1..).zip(&mutants).filter(|(_, m)| chosen(m)) {
         let begun = Instant::now();
         let found = if rules && matches!(mutant.judge, None | Some(MutantCheck::Seeds(_))) {

@@ -72,8 +72,9 @@ impl MutantRunner {
                 (&self.simulator, format!("hunt --ready --seeds {count} --jobs {}", self.budget.jobs))
             }
             MutantCheck::Seeds(seeds) => {
-                let (from, count, MutantBudget { jobs, seconds, .. }) =
-                    (seeds.start, seeds.end - seeds.start, self.budget);
+                let from = seeds.start;
+                let count = seeds.end - seeds.start;
+                let MutantBudget { jobs, seconds, .. } = self.budget;
                 (&self.simulator, format!("hunt --from {from} --seeds {count} --jobs {jobs} --seconds {seconds}"))
             }
         };

@@ -46,7 +46,8 @@ impl TestProgram {
             let listed = run(Command::new(&self.path).args(["--list", "--format", "terse"]).args(options))?;
             Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
         };
-        let (mut ordinary, ignored) = (names(&[])?, names(&["--ignored"])?);
+        let mut ordinary = names(&[])?;
+        let ignored = names(&["--ignored"])?;
         ordinary.retain(|name| !ignored.contains(name));
         Ok(TestList { ordinary, ignored })
     }

@@ -58,7 +58,8 @@ pub fn check_programs(programs: &[&str]) -> Result<()> {
 }
 
 fn parse(table: &str) -> Result<Vec<TierRule<'_>>> {
-    let (mut rules, mut heading) = (Vec::new(), None);
+    let mut rules = Vec::new();
+    let mut heading = None;
     for line in table.lines().map(|line| line.split('#').next().unwrap_or_default().trim()) {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             heading = Some(name);

@@ -70,7 +70,8 @@ fn test_items(masked: &str) -> Vec<(usize, usize)> {
 
 /// Offset of the `;` or of the closing brace that ends the item beginning at `from`.
 pub fn item_end(masked: &str, from: usize) -> usize {
-    let (mut depth, mut round) = (0_usize, 0_usize);
+    let mut depth = 0_usize;
+    let mut round = 0_usize;
     for (offset, byte) in masked.bytes().enumerate().skip(from) {
         match byte {
             b'(' | b'[' => round += 1,
@@ -129,7 +130,8 @@ fn expand(prefix: &str, tree: &str, paths: &mut Vec<String>) {
         return;
     };
     let inner = rest.rsplit_once('}').map_or(rest, |(inner, _)| inner);
-    let (mut depth, mut from) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut from = 0;
     let prefix = format!("{prefix}{}", head.trim());
     for (offset, letter) in inner.char_indices() {
         match letter {

@@ -65,7 +65,8 @@ fn collect(directory: &Path, prefix: &str, tree: &mut SourceTree) -> Result<()> 
     for entry in entries {
         let entry = entry.with_context(|| format!("cannot list {}", directory.display()))?;
         let Ok(name) = entry.file_name().into_string() else { continue };
-        let (path, kind) = (format!("{prefix}{name}"), entry.file_type()?);
+        let path = format!("{prefix}{name}");
+        let kind = entry.file_type()?;
         if kind.is_dir() {
             if !SKIPPED_DIRECTORIES.contains(&name.as_str()) {
                 collect(&entry.path(), &format!("{path}/"), tree)?;

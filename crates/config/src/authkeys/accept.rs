@@ -26,7 +26,9 @@ pub(super) fn is_known(line: &ExtensionLine) -> bool {
 impl AuthkeysParser<'_> {
     /// Parses a `#@` line. An unknown setting is an error after `#@`, and a note after `#@?`.
     pub(super) fn extension(&mut self, line: &ExtensionLine) {
-        let (sign, maybe, found) = (&line.marker, line.optional, line.words());
+        let sign = &line.marker;
+        let maybe = line.optional;
+        let found = line.words();
         let texts: Vec<&str> = found.iter().map(|word| word.text.as_str()).collect();
         let named = |n| Some((number(n)?, sign.start..found.last().map_or(sign.end, |word| word.span.end)));
         let (severity, code, message, label) = match texts[..] {

@@ -35,7 +35,8 @@ fn unread(path: &Path, read: &Path) -> Diagnostic {
         Some("authkeys") => FileKind::Authkeys,
         _ => FileKind::HaCf,
     };
-    let (read, other) = (read.display(), path.parent().unwrap_or(path).display());
+    let read = read.display();
+    let other = path.parent().unwrap_or(path).display();
     let message = format!("{} is ignored, and differs from the configuration in use in {read}", path.display());
     Diagnostic::of_file(Severity::Warning, "file-not-read", kind, path, message)
         .note(format!("merge your changes into {read}, remove {other}, then run: ln -s {read} {other}"))

@@ -142,7 +142,8 @@ pub(crate) fn idle_lines(found: &[Diagnostic]) -> Vec<usize> {
 type FenceWarning = (&'static str, String, String);
 
 fn line_warnings(device: &FenceDevice, source: &SourceFile) -> Vec<FenceWarning> {
-    let (mut all, kind) = (Vec::new(), device.kind());
+    let mut all = Vec::new();
+    let kind = device.kind();
     let mut doubt = |code, message: &str, note: &str| all.push((code, message.to_owned(), note.to_owned()));
     if device.is_dummy() {
         doubt(
@@ -206,13 +207,14 @@ fn authority(device: &FenceDevice) -> Option<&Path> {
 }
 
 fn host_warnings(device: &FenceDevice, around: &HostFacts) -> Vec<FenceWarning> {
-    let (mut all, waits) =
-        (Vec::new(), "until this is fixed, fencing fails and blocks failover from an unreachable node");
+    let mut all = Vec::new();
+    let waits = "until this is fixed, fencing fails and blocks failover from an unreachable node";
     if device.program_paths().iter().all(|place| around.modes.get(place) == Some(&None)) {
         all.push(("fence-program-missing", device.not_installed_message(), waits.to_owned()));
     }
     for path in device.files().into_iter().chain(authority(device)) {
-        let (name, public) = (path.display(), authority(device) == Some(path));
+        let name = path.display();
+        let public = authority(device) == Some(path);
         all.push(match around.modes.get(path) {
             Some(None) => {
                 ("fence-file-missing", format!("the fence device needs {name}, which does not exist"), waits.to_owned())

@@ -58,10 +58,8 @@ impl WitnessedCluster {
                 Ok(WitnessedCluster { name, nodes, port: port.unwrap_or(file.port), authkeys })
             }
             _ => {
-                let (path, message) = (
-                    sources::path_of(&sources.ha_cf),
-                    "to run as a witness, ha.cf must define two nodes and a witness host",
-                );
+                let path = sources::path_of(&sources.ha_cf);
+                let message = "to run as a witness, ha.cf must define two nodes and a witness host";
                 let diagnostic = Diagnostic::of_file(Severity::Error, "no-witness", FileKind::HaCf, path, message);
                 Err(vec![diagnostic.suggest("#@ witness NAME")])
             }
@@ -136,13 +134,13 @@ pub(crate) fn check_host(
 }
 
 pub(crate) fn of(witness: Option<&WitnessConfig>, nodes: &[NodeName], timing: &Timing) -> Option<QuorumSettings> {
-    let voice = match witness {
+    let voter = match witness {
         Some(witness) => witness.voter(timing.deadtime()),
         None if nodes.len() == 3 => ThirdVoter::Node,
         None => return None,
     };
     let mut names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     names.sort_unstable();
-    let digest = GroupId::of_key(&format!("{voice} {} {}", names.join(" "), timing.deadtime().as_micros())).0;
-    Some(QuorumSettings { voter: voice, digest, extended: true })
+    let digest = GroupId::of_key(&format!("{voter} {} {}", names.join(" "), timing.deadtime().as_micros())).0;
+    Some(QuorumSettings { voter, digest, extended: true })
 }

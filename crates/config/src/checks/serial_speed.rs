@@ -29,7 +29,8 @@ pub(crate) fn keeps_up(medium: &LinkConfig, groups: usize, timing: &Timing) -> b
 pub(crate) fn check(page: SourceText<'_>, file: &HaCf, groups: usize, timing: &Timing, found: &mut Vec<Diagnostic>) {
     for medium in file.media.iter().filter(|medium| !keeps_up(&medium.value, groups, timing)) {
         let LinkConfig::Serial { tty, baud } = &medium.value else { continue };
-        let (tty, deadtime) = (tty.display(), with_unit(timing.deadtime()));
+        let tty = tty.display();
+        let deadtime = with_unit(timing.deadtime());
         let message = format!(
             "serial link {tty} is too slow for a deadtime of {deadtime}: one heartbeat takes {} at {baud} baud",
             with_unit(transmit_time(*baud, groups))

@@ -28,7 +28,8 @@ pub(super) fn read<'w>(
         parts.extend(word.text.split_whitespace());
         last = token;
     }
-    let (name, span) = (parts.join(" "), first.word.span.start..last.word.span.end);
+    let name = parts.join(" ");
+    let span = first.word.span.start..last.word.span.end;
     // Many scripts write vowels and tones as combining marks, and Persian and Sinhala need the two joiners.
     let allowed = |letter: &char| {
         letter.is_alphanumeric()

@@ -87,7 +87,8 @@ impl GroupBuilder<'_> {
             |resource: &Resource| matches!(resource.kind, ResourceKind::Address) || is_single_node_disk(resource);
         if resources.len() == entry.words.len() && !whole.is_empty() {
             if let Some((place, home)) = self.seen.wholes.get(&whole) {
-                let (elsewhere, number) = (*home != entry.home, self.number(place));
+                let elsewhere = *home != entry.home;
+                let number = self.number(place);
                 let message = format!("this line has the same resources as line {number}; one line covers all nodes");
                 let diagnostic = match (elsewhere, resources.iter().any(alone)) {
                     (true, true) => self.redundant_line(entry, Severity::Error, "resource-twice", message),
@@ -150,8 +151,10 @@ fn duplicate_problem(
     here: &ResourceUse,
     other: &ResourceUse,
 ) -> Option<(Severity, String, String)> {
-    let (name, also) = (&resource.word, format!("also in group `{}`", other.key));
-    let (is_address, apart) = (matches!(resource.kind, ResourceKind::Address), here.home != other.home);
+    let name = &resource.word;
+    let also = format!("also in group `{}`", other.key);
+    let is_address = matches!(resource.kind, ResourceKind::Address);
+    let apart = here.home != other.home;
     if other.key == here.key {
         return Some((Severity::Warning, format!("`{name}` is listed twice in this group"), String::new()));
     }

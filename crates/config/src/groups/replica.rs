@@ -55,7 +55,8 @@ impl GroupBuilder<'_> {
         }
         let copies = || resources.iter().filter(|resource| resource.replica_script.is_some());
         let first = copies().next()?;
-        let (span, name) = (span_of(entry, first), &first.word);
+        let span = span_of(entry, first);
+        let name = &first.word;
         let risk = copies().all(|copy| copy.watching.alone.unwrap_or(is_drbddisk(copy)));
         let elsewhere =
             |copy: &Resource| self.groups.groups.iter().flat_map(|g| &g.resources).any(|r| r.word == copy.word);

@@ -50,7 +50,8 @@ impl GroupBuilder<'_> {
     pub(super) fn check_storage(&mut self, entry: &GroupEntry, resources: &[Resource], copy: Option<ReplicaSettings>) {
         let follows = entry.follow.is_some();
         let Some(database) = database(resources, follows) else { return };
-        let (span, name) = (span_of(entry, database), &database.word);
+        let span = span_of(entry, database);
+        let name = &database.word;
         let warning = |code, message: String| self.page.at(Severity::Warning, code, &span, message);
         let diagnostic = match of(resources, copy, follows) {
             StorageKind::Local => {

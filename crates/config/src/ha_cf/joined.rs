@@ -31,7 +31,9 @@ pub(super) fn statements(mut line: Vec<SourceWord>) -> Vec<Vec<SourceWord>> {
 fn cut(line: &[SourceWord]) -> Option<(Vec<SourceWord>, Vec<SourceWord>)> {
     let first = directive(&line.first()?.text).filter(|first| first.form != ValueSyntax::Line)?;
     (1..line.len()).find_map(|at| {
-        let (before, word, behind) = (&line[..at], &line[at], &line[at + 1..]);
+        let before = &line[..at];
+        let word = &line[at];
+        let behind = &line[at + 1..];
         if at > 1 && directive(&word.text).is_some_and(|second| begins(second, behind)) {
             return Some((before.to_vec(), line[at..].to_vec()));
         }
@@ -43,7 +45,8 @@ fn cut(line: &[SourceWord]) -> Option<(Vec<SourceWord>, Vec<SourceWord>)> {
         let cut = word.span.start + head.len();
         let head = SourceWord { text: head.to_owned(), span: word.span.start..cut, clean: true };
         let name = SourceWord { text: name.to_owned(), span: cut..word.span.end, clean: true };
-        let (before, behind) = (before.iter().cloned(), behind.iter().cloned());
+        let before = before.iter().cloned();
+        let behind = behind.iter().cloned();
         Some((before.chain([head]).collect(), [name].into_iter().chain(behind).collect()))
     })
 }

@@ -221,7 +221,8 @@ impl HaCfParser<'_> {
             return;
         }
         self.wrong_network(&device, host);
-        let (host, port) = (host.text.clone(), self.file.port);
+        let host = host.text.clone();
+        let port = self.file.port;
         let medium =
             if six { LinkConfig::Ucast6 { device, host, port } } else { LinkConfig::Ucast { device, host, port } };
         self.add(medium, word.span.start..values.last().map_or(word.span.end, |v| v.span.end));

@@ -77,7 +77,8 @@ fn filesystem(
     let refused = |why: &str, note: &str| {
         Err(UnknownResource { why: why.to_owned(), meant: None, sure: false, notes: vec![note.to_owned()] })
     };
-    let (provider, agent) = ("heartbeat".to_owned(), "Filesystem".to_owned());
+    let provider = "heartbeat".to_owned();
+    let agent = "Filesystem".to_owned();
     if !catalogue.ocf.contains(&(provider.clone(), agent.clone())) {
         return refused(
             "`Filesystem` needs the OCF agent ocf:heartbeat:Filesystem, which is not installed",

@@ -88,7 +88,8 @@ impl HaresourcesParser<'_> {
                 let node = SourceWord { text: home.to_string(), span: first.span.start..cut, clean: true };
                 let mut words = vec![node, SourceWord { text: rest.clone(), span: cut..first.span.end, clean: true }];
                 words.extend(all.iter().skip(1).cloned());
-                let (home, node) = (home.clone(), words[0].clone());
+                let home = home.clone();
+                let node = words[0].clone();
                 self.add(home, &node, &words, end);
             }
             several => {
@@ -194,7 +195,8 @@ impl HaresourcesParser<'_> {
             || self.entries.iter().flat_map(|entry| &entry.words).any(|word| elsewhere(&word.value));
         for (place, _) in self.guessed.drain(..).filter(|_| differ) {
             if let Some(diagnostic) = self.found.get_mut(place) {
-                (diagnostic.fix, diagnostic.suggestion) = (None, None);
+                diagnostic.fix = None;
+                diagnostic.suggestion = None;
                 diagnostic.notes.push(
                     "`--fix` cannot guess the home node, because the groups start with different names".to_owned(),
                 );

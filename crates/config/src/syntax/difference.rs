@@ -17,7 +17,8 @@ pub enum FileDifference {
 
 /// Returns the first difference, or `None` if the two versions are equivalent.
 pub fn edited(kind: FileKind, before: &SourceFile, after: &SourceFile) -> Option<FileDifference> {
-    let (before, after) = (significant_lines(kind, before), significant_lines(kind, after));
+    let before = significant_lines(kind, before);
+    let after = significant_lines(kind, after);
     let mut left: Vec<&Vec<String>> = before.iter().map(|(_, words)| words).collect();
     let mut moved = None;
     for (place, (number, words)) in after.iter().enumerate() {

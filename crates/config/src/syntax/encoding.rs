@@ -163,7 +163,9 @@ fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturn
     let is_alone = |at: usize| text[at] == b'\r' && text.get(at + 1).is_some_and(|next| !matches!(next, b'\r' | b'\n'));
     let alone = (0..text.len()).filter(|at| is_alone(*at)).count();
     let feeds = text.iter().filter(|byte| **byte == b'\n').count();
-    let (mut found, mut line, mut remark) = (LoneCarriageReturns::None, 1, false);
+    let mut found = LoneCarriageReturns::None;
+    let mut line = 1;
+    let mut remark = false;
     for at in 0..text.len() {
         match (text[at], text.get(at + 1), text.get(at + 2)) {
             (b'\n', ..) => (line, remark) = (line + 1, false),
@@ -175,7 +177,8 @@ fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturn
                 let stays = feeds > alone && (remark || kind == FileKind::Authkeys || next.is_none());
                 if !stays {
                     text[at] = b'\n';
-                    (found, remark) = (LoneCarriageReturns::Lines, false);
+                    found = LoneCarriageReturns::Lines;
+                    remark = false;
                 } else if remark && next.is_some() && matches!(found, LoneCarriageReturns::None) {
                     found = LoneCarriageReturns::InComment(line);
                 }
@@ -188,7 +191,8 @@ fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturn
 
 /// Removes ANSI colour sequences. Returns whether there were any.
 fn strip_colours(text: &mut Vec<u8>) -> bool {
-    let (mut kept, mut at) = (0, 0);
+    let mut kept = 0;
+    let mut at = 0;
     while at < text.len() {
         let numbers = |rest: &[u8]| rest.iter().position(|byte| !matches!(byte, b'0'..=b'9' | b';'));
         let code = text[at..].strip_prefix(b"\x1b[").and_then(|rest| {
@@ -200,7 +204,8 @@ fn strip_colours(text: &mut Vec<u8>) -> bool {
             continue;
         }
         text[kept] = text[at];
-        (kept, at) = (kept + 1, at + 1);
+        kept = kept + 1;
+        at = at + 1;
     }
     let found = kept < text.len();
     text.truncate(kept);
@@ -220,7 +225,8 @@ fn normalise_spaces(text: &[u8], kind: FileKind) -> Option<Zeroizing<Vec<u8>>> {
         let is_extension = line[hash..].starts_with(b"#@") && !is_key;
         let (code, remark) = line.split_at(if is_extension { line.len() } else { hash });
         let mut rest = code;
-        let (mut word, mut words) = (out.len(), 0);
+        let mut word = out.len();
+        let mut words = 0;
         for (letter, byte) in letters(code) {
             let own = &out[word..];
             rest = &rest[letter.map_or(1, char::len_utf8)..];

@@ -88,7 +88,8 @@ fn assert_reported_without_secret(secret: &str, text: &str, expected: &[&str]) {
 
 #[test]
 fn faults_around_a_sealed_key() {
-    let (start, cut) = (format!("auth 1\n1 sealed {SEALED}\n"), &SEALED[..40]);
+    let start = format!("auth 1\n1 sealed {SEALED}\n");
+    let cut = &SEALED[..40];
     for (more, expected) in [
         (String::new(), &[][..]),
         (format!("2 sealed {cut}\n"), &["error bad-sealed-key authkeys:3:3"]),
@@ -215,7 +216,8 @@ fn modes_and_owners() {
     ] {
         let mut sources = with_authkeys(crate::common::GOOD_AUTHKEYS);
         let file = sources.authkeys.as_mut().unwrap();
-        (file.mode, file.uid) = (mode, uid);
+        file.mode = mode;
+        file.uid = uid;
         let codes: Vec<&str> = read(&sources, &nico()).diagnostics.iter().map(|d| d.code).collect();
         assert_eq!(codes, expected, "{mode:o} {uid}");
         let mut user = nico();

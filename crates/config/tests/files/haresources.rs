@@ -70,7 +70,8 @@ fn group_is_found_by_its_unique_resources() {
                 dracofeu 192.168.1.6 apache2 Filesystem::/dev/b::/b::ext4\n";
     let groups = read(&with_haresources(text), &nico()).configuration.unwrap().groups;
     let called = systole_config::group_aliases(&groups);
-    let (first, second) = ("IPaddr2::192.168.1.5/24/eth0", "192.168.1.6");
+    let first = "IPaddr2::192.168.1.5/24/eth0";
+    let second = "192.168.1.6";
     // A group name takes precedence over a service of another group.
     for (word, key) in [("192.168.1.5", first), ("postfix", first), ("apache2", first), ("192.168.1.6", second)] {
         assert_eq!(called.get(word).map(String::as_str), Some(key), "{word}");
@@ -336,8 +337,9 @@ fn follow_is_part_of_the_digest() {
         assert_eq!(reading.count(Severity::Error), 0, "{:?}", reading.diagnostics);
         reading.configuration.unwrap()
     };
-    let (none, page, program) =
-        (of(""), of("#@ follow=http://127.0.0.1:8008/primary\n"), of("#@ follow=cmd=/usr/local/sbin/leads\n"));
+    let none = of("");
+    let page = of("#@ follow=http://127.0.0.1:8008/primary\n");
+    let program = of("#@ follow=cmd=/usr/local/sbin/leads\n");
     assert_eq!([&none, &page, &program].map(|c| c.core.groups[0].follows), [false, true, true]);
     assert!(none.core.digest != page.core.digest && page.core.digest != program.core.digest);
     let lines = systole_config::common_lines(&page);

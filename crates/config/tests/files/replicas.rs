@@ -14,7 +14,8 @@ fn reading(more: &str, line: &str) -> ParseResult {
     around.catalogue.replica_scripts = ["drbd", "postgresql-replica"].map(|name| shipped(name).1).into();
     around.catalogue.reporting = [shipped("postgresql-replica").1].into();
     around.catalogue.units.extend(["drbd.service", "mariadb.service"].map(str::to_owned));
-    let (ha_cf, haresources) = (format!("{GOOD_HA_CF}{more}"), format!("dracofeu {line}\n"));
+    let ha_cf = format!("{GOOD_HA_CF}{more}");
+    let haresources = format!("dracofeu {line}\n");
     read(&sources(ha_cf.as_bytes(), haresources.as_bytes(), GOOD_AUTHKEYS.as_bytes()), &around)
 }
 
@@ -51,7 +52,8 @@ fn replicas_are_recognised_by_script_and_validated() {
 #[test]
 fn a_database_gets_a_warning_unless_its_data_are_protected() {
     const FENCES: &str = "#@ fence dracofeu fence_x ip=a\n#@ fence nico.test.local fence_x ip=b\n";
-    let (lost, unfenced) = (Some("warning database-not-replicated"), Some("warning database-not-fenced"));
+    let lost = Some("warning database-not-replicated");
+    let unfenced = Some("warning database-not-fenced");
     for (more, line, storage, warning) in [
         ("", "192.168.1.237 postfix", StorageKind::None, None),
         ("", "192.168.1.237 mariadb", StorageKind::Local, lost),

@@ -65,7 +65,8 @@ proptest! {
             let comma = if comma && !is_option && !word.contains("=http") { "," } else { "" };
             typed.extend([name, open, value, close, comma, blank]);
         }
-        let (plain, read) = (with(file, &format!("#@ {line}")), with(file, &format!("{typed}{comment}")));
+        let plain = with(file, &format!("#@ {line}"));
+        let read = with(file, &format!("{typed}{comment}"));
         prop_assert!(plain.configuration.is_some());
         prop_assert_eq!(read.diagnostics.len(), plain.diagnostics.len(), "{}: {:?}", typed, read.diagnostics);
         prop_assert_eq!((read.configuration, read.authkeys), (plain.configuration, plain.authkeys));

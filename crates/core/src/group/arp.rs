@@ -151,7 +151,8 @@ impl Cluster {
 
     /// Starts the rounds of ARP probes that are due.
     pub(crate) fn start_arp_probes(&mut self) {
-        let (now, rounds) = (self.clock.now, self.rounds());
+        let now = self.clock.now;
+        let rounds = self.rounds();
         for index in 0..self.groups.len() {
             let since = self.suspected_since(index, rounds).filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else { continue };
@@ -192,7 +193,8 @@ impl Cluster {
         // A reply that blocks the takeover needs no event of its own: the refusal reports it.
         let news = news
             && (held || group.settings.probe == ArpProbeMode::Warn || matches!(wire, ArpProbeResult::Useless { .. }));
-        let (id, key) = (group.settings.id, group.settings.key.clone());
+        let id = group.settings.id;
+        let key = group.settings.key.clone();
         if held {
             group.arp.forget();
         } else {

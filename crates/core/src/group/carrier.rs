@@ -9,21 +9,22 @@ use std::time::Duration;
 
 impl Cluster {
     pub(super) fn watch_carrier(&mut self, index: usize, fitness: Fitness) {
-        let (group, now) = (&self.groups[index], self.clock.now);
+        let group = &self.groups[index];
+        let now = self.clock.now;
         let before = group.hold().and_then(|hold| hold.carrier_loss);
         let starting = || ServiceCarrierLoss { since: now, said: None, until: now + self.answer_timeout(group) };
-        let uncabled = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
+        let no_carrier = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
         // Remove the addresses early: the peer sends ARP probes before it takes over, and another interface of this
         // node might answer them.
-        let is_due = |uncabled: &ServiceCarrierLoss| {
+        let is_due = |no_carrier: &ServiceCarrierLoss| {
             let Some(respite) = self.host_probe_grace(group) else { return false };
-            !self.has_link_to_peer() && self.can_suspend(group) && self.clock.due(uncabled.since + respite / 3)
+            !self.has_link_to_peer() && self.can_suspend(group) && self.clock.due(no_carrier.since + respite / 3)
         };
-        if let Some(ServiceCarrierLoss { until, .. }) = uncabled.filter(is_due) {
+        if let Some(ServiceCarrierLoss { until, .. }) = no_carrier.filter(is_due) {
             self.suspend(index, Interruption::NoCarrier, until);
         }
         if let Some(hold) = self.groups[index].hold_mut() {
-            hold.carrier_loss = uncabled;
+            hold.carrier_loss = no_carrier;
         }
     }
 
@@ -32,10 +33,10 @@ impl Cluster {
     /// Waits until `to` has acknowledged the heartbeat that reported the loss, or for a timeout. That node may not
     /// receive our heartbeats, or may have lost its own carrier on the same switch.
     pub(super) fn may_release_without_carrier(&self, to: &NodeName, group: &ManagedGroup) -> bool {
-        let Some(uncabled) = group.hold().and_then(|hold| hold.carrier_loss) else { return false };
+        let Some(no_carrier) = group.hold().and_then(|hold| hold.carrier_loss) else { return false };
         let heard = |said| self.peers.get(to).is_some_and(|peer| self.has_acknowledged(peer, said));
-        uncabled.said.is_some_and(heard) && self.clock.due(uncabled.since + self.carrier_tolerance())
-            || self.clock.due(uncabled.until)
+        no_carrier.said.is_some_and(heard) && self.clock.due(no_carrier.since + self.carrier_tolerance())
+            || self.clock.due(no_carrier.until)
     }
 
     /// How long a group without carrier waits for the peer's answer. While another link works, waiting only delays the failover.

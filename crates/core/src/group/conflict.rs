@@ -49,7 +49,8 @@ impl Cluster {
         }
         let epoch = self.highest_epoch(group.settings.id).saturating_add(1);
         let group = &mut self.groups[index];
-        (group.epochs.known, group.epochs.held) = (epoch, epoch);
+        group.epochs.known = epoch;
+        group.epochs.held = epoch;
         set_conflict(group, Some(GroupConflict { stage: ConflictStage::Raised, ..conflict }));
         self.sender.send_now();
         false
@@ -102,11 +103,13 @@ impl Cluster {
     /// When the peer has stopped, the addresses are announced again, because neighbours may have cached its MAC
     /// address.
     pub(super) fn track_conflict(&mut self, index: usize, decision: ActivePlacement) -> ActivePlacement {
-        let rival = placement::conflicting_peer(&self.groups[index], self);
+        let conflicting = placement::conflicting_peer(&self.groups[index], self);
         let Some(hold) = self.groups[index].hold_mut() else { return decision };
-        let (before, conflict) = (std::mem::replace(&mut hold.conflicting_peer, rival.clone()), hold.conflict);
-        let (we_keep, is_over) = (decision == ActivePlacement::Stay, before.is_some() && rival.is_none());
-        match (conflict, rival.as_ref().or(before.as_ref())) {
+        let before = std::mem::replace(&mut hold.conflicting_peer, conflicting.clone());
+        let conflict = hold.conflict;
+        let we_keep = decision == ActivePlacement::Stay;
+        let is_over = before.is_some() && conflicting.is_none();
+        match (conflict, conflicting.as_ref().or(before.as_ref())) {
             (Some(conflict), Some(node)) => {
                 let conflict = self.follow_conflict(index, conflict, node, we_keep);
                 set_conflict(&mut self.groups[index], (!is_over).then_some(conflict));

@@ -58,7 +58,8 @@ impl Cluster {
     /// Emits the job and the event of a transition, if the guard allows it, and schedules an immediate heartbeat.
     pub(crate) fn apply_step(&mut self, index: usize, step: GroupStep) {
         let Some(group) = self.groups.get_mut(index) else { return };
-        let (id, key) = (group.settings.id, group.settings.key.clone());
+        let id = group.settings.id;
+        let key = group.settings.key.clone();
         let keeps = step.change.as_ref().is_some_and(|(change, _)| *change == GroupChange::Kept);
         if keeps && let Err(broken) = self.outbox.guard.keep(id, self.clock.now) {
             let step = group.stop(&broken.what, self.clock.now);

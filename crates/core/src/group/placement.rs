@@ -63,7 +63,8 @@ pub(crate) fn successor(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeN
 ///
 /// Only that node sends ARP probes: two probing nodes would each mistake the other for the active node.
 pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> bool {
-    let (me, id) = (&cluster.settings.me, group.settings.id);
+    let me = &cluster.settings.me;
+    let id = group.settings.id;
     let takes = |node: &&NodeName| **node != gone.name && cluster.peers.get(*node).is_none_or(|peer| peer.is_fit(id));
     cluster.settings.is_pair() || group.settings.nodes.iter().find(takes) == Some(me)
 }
@@ -71,8 +72,8 @@ pub(crate) fn is_next(group: &ManagedGroup, gone: &Peer, cluster: &Cluster) -> b
 /// Decides whether a running group stays on this node. The rules are in order of priority.
 pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Cluster) -> ActivePlacement {
     let id = group.settings.id;
-    if let Some(rival) = winning_peer(group, cluster) {
-        return ActivePlacement::Go { reason: StopReason::Conflict, to: Some(rival.name.clone()) };
+    if let Some(conflicting) = winning_peer(group, cluster) {
+        return ActivePlacement::Go { reason: StopReason::Conflict, to: Some(conflicting.name.clone()) };
     }
     // Maintenance blocks every move except the resolution of a split brain, which is handled above.
     if cluster.is_maintained(id) {
@@ -100,13 +101,14 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
     {
         return ActivePlacement::Go { reason: StopReason::NoCarrier, to: successor };
     }
-    let (keepalive, deadtime) = (cluster.keepalive(), cluster.deadtime());
-    if let Some((node, outreach)) = better_connected_peer(group, cluster)
-        && let (least, most) = (outreach.min_delay(keepalive), outreach.max_delay(keepalive))
+    let keepalive = cluster.keepalive();
+    let deadtime = cluster.deadtime();
+    if let Some((node, reach_comparison)) = better_connected_peer(group, cluster)
+        && let (least, most) = (reach_comparison.min_delay(keepalive), reach_comparison.max_delay(keepalive))
         && group.reach.due_at(least, most, deadtime, cluster.clock.now).is_some_and(|at| cluster.clock.due(at))
         && cluster.peers.get(&node).is_some_and(|p| !is_silent(p, cluster))
     {
-        return ActivePlacement::Go { reason: outreach.reason(), to: Some(node) };
+        return ActivePlacement::Go { reason: reach_comparison.reason(), to: Some(node) };
     }
     if should_fail_back(group, cluster) || is_failover_needless(group, cluster) {
         return ActivePlacement::Go { reason: StopReason::Failback, to: group.settings.home().cloned() };
@@ -116,14 +118,14 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
 
 /// Returns the eligible peer that reaches the most hosts outside the cluster, if it reaches more than this node.
 pub(crate) fn better_connected_peer(group: &ManagedGroup, cluster: &Cluster) -> Option<(NodeName, ReachComparison)> {
-    let outreach = |name| {
+    let reach_comparison = |name| {
         let peer = cluster.peers.get(name).filter(|p| p.would_take(group.settings.id))?;
-        cluster.compare_reach(peer, group).filter(|outreach| outreach.more() > 0)
+        cluster.compare_reach(peer, group).filter(|reach_comparison| reach_comparison.more() > 0)
     };
     // `max_by_key` returns the last maximum, so iterate in reverse to let the preferred node win a tie.
-    let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, outreach(name)?)));
-    let best = all.max_by_key(|(_, outreach)| outreach.more());
-    best.map(|(name, outreach)| (name.clone(), outreach))
+    let all = group.settings.nodes.iter().rev().filter_map(|name| Some((name, reach_comparison(name)?)));
+    let best = all.max_by_key(|(_, reach_comparison)| reach_comparison.more());
+    best.map(|(name, reach_comparison)| (name.clone(), reach_comparison))
 }
 
 /// Returns whether a release caused by carrier loss is obsolete: our carrier is back, or the target cannot run the
@@ -265,7 +267,8 @@ fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeN
 /// group.
 fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
     let peer = cluster.partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
-    let (id, epoch) = (group.settings.id, group.epochs.known);
+    let id = group.settings.id;
+    let epoch = group.epochs.known;
     if group.replica.is_some() {
         return None;
     }

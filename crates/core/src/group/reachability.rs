@@ -93,9 +93,10 @@ impl Cluster {
         if self.groups[index].claim_state() != ClaimState::Running {
             return;
         }
-        let (now, deadtime) = (self.clock.now, self.deadtime());
-        let more =
-            placement::better_connected_peer(&self.groups[index], self).map_or(0, |(_, outreach)| outreach.more());
+        let now = self.clock.now;
+        let deadtime = self.deadtime();
+        let more = placement::better_connected_peer(&self.groups[index], self)
+            .map_or(0, |(_, reach_comparison)| reach_comparison.more());
         self.groups[index].reach.note(more, deadtime, now);
     }
 
@@ -103,9 +104,9 @@ impl Cluster {
     /// loss of all neighbours.
     pub(crate) fn accept_reach(&mut self, index: usize) {
         let ahead = placement::better_connected_peer(&self.groups[index], self)
-            .filter(|(_, outreach)| outreach.of == OutsideHostKind::Pings);
-        if let Some((_, outreach)) = ahead {
-            self.groups[index].reach.accept(outreach.more());
+            .filter(|(_, reach_comparison)| reach_comparison.of == OutsideHostKind::Pings);
+        if let Some((_, reach_comparison)) = ahead {
+            self.groups[index].reach.accept(reach_comparison.more());
         }
     }
 
@@ -113,7 +114,8 @@ impl Cluster {
     ///
     /// Returns true if that peer is the home node and reaches fewer hosts, so that a failback is due later.
     pub(crate) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
-        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let now = self.clock.now;
+        let deadtime = self.deadtime();
         let Some(giver) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };
         let Some(ReachComparison { ours, theirs, of }) = self.compare_reach(giver, &self.groups[index]) else {
             return false;

@@ -40,7 +40,8 @@ impl Cluster {
             self.give_up_if_withheld(index);
         }
         let successor = placement::successor(&self.groups[index], self);
-        let (untouched, now) = (self.is_maintained(group), self.clock.now);
+        let untouched = self.is_maintained(group);
+        let now = self.clock.now;
         let step = self.groups[index].done(id, outcome, successor, untouched, now);
         self.apply_step(index, step);
     }
@@ -63,10 +64,10 @@ impl Cluster {
     /// included.
     pub(crate) fn obstacle(&self, index: usize) -> Option<Fitness> {
         let group = self.groups.get(index)?;
-        let uncabled = || group.settings.interfaces.iter().any(|interface| self.network.lacks_carrier(interface));
+        let no_carrier = || group.settings.interfaces.iter().any(|interface| self.network.lacks_carrier(interface));
         match self.incarnation.hands.up && !self.incarnation.is_leaving() {
             false => Some(Fitness::Unable),
-            true => (group.missing_interface.is_some() || uncabled()).then_some(Fitness::NoCarrier),
+            true => (group.missing_interface.is_some() || no_carrier()).then_some(Fitness::NoCarrier),
         }
     }
 
@@ -75,7 +76,8 @@ impl Cluster {
     /// This also reports `Unable` if a third node would block the start, because a group released to this node would
     /// then run nowhere.
     pub(crate) fn announced_fitness(&self, index: usize) -> Fitness {
-        let (fitness, id) = (self.fitness(index), self.groups[index].settings.id);
+        let fitness = self.fitness(index);
+        let id = self.groups[index].settings.id;
         let keeps = |peer: &Peer| match peer.presence {
             PeerPresence::Left => false,
             PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
@@ -93,13 +95,15 @@ impl Cluster {
     }
 
     fn watch_home(&mut self, index: usize) {
-        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let now = self.clock.now;
+        let deadtime = self.deadtime();
         let group = &self.groups[index];
         let id = group.settings.id;
         // Do not fail back to a home node that reaches fewer outside hosts: it would only return the group.
         let home = group.settings.home().and_then(|h| self.peers.get(h));
-        let behind =
-            home.is_some_and(|p| self.compare_reach(p, group).is_some_and(|outreach| outreach.theirs < outreach.ours));
+        let behind = home.is_some_and(|p| {
+            self.compare_reach(p, group).is_some_and(|reach_comparison| reach_comparison.theirs < reach_comparison.ours)
+        });
         let group = &mut self.groups[index];
         if behind {
             group.reach.extend_backoff(deadtime, now);
@@ -147,7 +151,8 @@ impl Cluster {
                 false
             }
             ActivePlacement::Go { reason, to } => {
-                let (now, deadtime) = (self.clock.now, self.deadtime());
+                let now = self.clock.now;
+                let deadtime = self.deadtime();
                 if matches!(reason, StopReason::FewerPings { .. } | StopReason::CutOff) {
                     self.groups[index].reach.note_move(deadtime, now);
                 }
@@ -164,13 +169,14 @@ impl Cluster {
     /// neighbours may have cached its MAC address. See conflict.rs for a peer that still claims the group.
     fn track_resumed_peer(&mut self, index: usize) {
         let group = &self.groups[index];
-        let Some(ActiveGroup { taken_from: Some((name, generation)), conflicting_peer: rival, .. }) = group.hold()
+        let Some(ActiveGroup { taken_from: Some((name, generation)), conflicting_peer: conflicting, .. }) =
+            group.hold()
         else {
             return;
         };
         let peer = self.peers.get(name).filter(|p| {
             let same = generation.is_none() || p.incarnation.generation == *generation;
-            same && rival.is_none()
+            same && conflicting.is_none()
         });
         // The resumed peer may shut down straight away.
         let gone = |p: &Peer| p.presence == PeerPresence::Left;
@@ -296,7 +302,8 @@ impl Cluster {
     }
 
     fn log_refusal(&mut self, index: usize, why: String) {
-        let (group, now) = (&mut self.groups[index], self.clock.now);
+        let group = &mut self.groups[index];
+        let now = self.clock.now;
         if group.explanation.refusal.replace(why.clone()).as_ref() != Some(&why)
             && group.explanation.told.should_report(why.clone(), now)
         {

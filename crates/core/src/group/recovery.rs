@@ -76,14 +76,15 @@ impl Cluster {
     /// Periodically inspects a group that failed during maintenance. An operator may have fixed it, or the inspection
     /// at the end of the maintenance may have been cancelled.
     pub(crate) fn recheck_deferred_failure(&mut self, index: usize) {
-        let (now, group) = (self.clock.now, &mut self.groups[index]);
+        let now = self.clock.now;
+        let group = &mut self.groups[index];
         let idle = group.job.is_none() && self.incarnation.hands.up;
-        let ailing = group.hold_mut().and_then(|hold| hold.deferred_failure.as_mut());
+        let failing = group.hold_mut().and_then(|hold| hold.deferred_failure.as_mut());
         if idle
-            && let Some(ailing) = ailing
-            && self.clock.due(ailing.next_check)
+            && let Some(failing) = failing
+            && self.clock.due(failing.next_check)
         {
-            *ailing = DeferredFailure::new(&ailing.why, now);
+            *failing = DeferredFailure::new(&failing.why, now);
             self.apply_step(index, GroupStep::job(JobKind::Inspect));
         }
     }
@@ -105,7 +106,8 @@ impl Cluster {
         if self.groups[index].failures.failed.is_none() || self.clock.stalls.draining {
             return;
         }
-        let (served, now) = (self.is_served_elsewhere(index), self.clock.now);
+        let served = self.is_served_elsewhere(index);
+        let now = self.clock.now;
         if let Some(failed) = &mut self.groups[index].failures.failed {
             failed.unserved_since = if served { None } else { failed.unserved_since.or(Some(now)) };
         }

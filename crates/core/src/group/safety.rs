@@ -99,7 +99,8 @@ struct SafetyCheck<'a> {
 
 impl<'a> SafetyCheck<'a> {
     fn of(cluster: &'a Cluster, index: usize, said: Option<Sequence>) -> SafetyCheck<'a> {
-        let (wire, agreed) = (cluster.arp_result(index), cluster.check_legacy_consent(index));
+        let wire = cluster.arp_result(index);
+        let agreed = cluster.check_legacy_consent(index);
         SafetyCheck { cluster, group: &cluster.groups[index], wire, agreed, said }
     }
 }
@@ -156,7 +157,9 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
                 StartEvidence::NeverGone { unheard: unheard() }
             }
             (PeerPresence::NeverHeard, ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves })) => {
-                let (address, by, serves) = (address.clone(), by.clone(), *serves);
+                let address = address.clone();
+                let by = by.clone();
+                let serves = *serves;
                 return Err(StartBlocker::AddressAlive { silent: unheard(), unread: None, address, by, serves });
             }
             (PeerPresence::NeverHeard, _) => return Err(StartBlocker::NotYetHeard { node: unheard() }),
@@ -174,7 +177,8 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
 impl SafetyCheck<'_> {
     /// Adds the requirements of a quorum, if one is in force: a vote against each missing peer, and a lease.
     fn conclude(&self, ground: StartEvidence) -> Result<SafeToTake, StartBlocker> {
-        let (cluster, mut seconded) = (self.cluster, None);
+        let cluster = self.cluster;
+        let mut seconded = None;
         for peer in cluster.peers.values().filter(|peer| cluster.gone_since(peer).is_some()) {
             seconded = cluster.vote_on(peer)?;
         }
@@ -189,7 +193,8 @@ impl SafetyCheck<'_> {
     /// Allows a switchover between two of three nodes while the third is dead. That is safe because the third would
     /// need a vote from one of the two to start the group.
     fn released_past_a_silent_node(&self) -> Option<StartEvidence> {
-        let (cluster, mut peers) = (self.cluster, self.cluster.peers.values());
+        let cluster = self.cluster;
+        let mut peers = self.cluster.peers.values();
         let silent = peers.clone().find(|peer| matches!(peer.presence, PeerPresence::Dead(_)))?;
         let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == QuorumRule::Majority)?;
         let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }));
@@ -197,7 +202,8 @@ impl SafetyCheck<'_> {
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
-        let (cluster, name) = (self.cluster, || peer.name.clone());
+        let cluster = self.cluster;
+        let name = || peer.name.clone();
         // A failed stop blocks the group even after that peer goes silent, as its resources may still run. Only an
         // operator can override that.
         if peer.is_blocked(self.group.settings.id) && (peer.is_alive() || !self.group.is_ordered_here()) {
@@ -251,7 +257,8 @@ impl SafetyCheck<'_> {
     /// Checks the ARP probes. Missing heartbeats are not enough, because a live host may still have the service
     /// addresses.
     fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
-        let (silent, unread) = (peer.name.clone(), self.cluster.rejection(peer));
+        let silent = peer.name.clone();
+        let unread = self.cluster.rejection(peer);
         let wire = match self.wire {
             // A node without quorum sends no probe, so the missing vote is what it waits for.
             ArpProbeProgress::Asking if self.cluster.lacks_quorum() => {
@@ -259,7 +266,9 @@ impl SafetyCheck<'_> {
             }
             ArpProbeProgress::Asking => return Err(StartBlocker::AwaitingArpProbe),
             ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) if self.obeys_arp_probe() => {
-                let (address, by, serves) = (address.clone(), by.clone(), *serves);
+                let address = address.clone();
+                let by = by.clone();
+                let serves = *serves;
                 return Err(StartBlocker::AddressAlive { silent, unread, address, by, serves });
             }
             ArpProbeProgress::Said(ArpProbeResult::Answered { .. }) => ArpEvidence::Unheeded,
@@ -286,10 +295,12 @@ impl SafetyCheck<'_> {
     /// Checks that maintenance does not keep the addresses up on a silent peer. They last until the end time that the
     /// peer last knew, even without its daemon.
     fn check_maintenance_addresses(&self, peer: &Peer, wire: ArpEvidence) -> Result<(), StartBlocker> {
-        let (cluster, silent) = (self.cluster, || peer.name.clone());
+        let cluster = self.cluster;
+        let silent = || peer.name.clone();
         // If the peer followed the current maintenance record, that record's end applies instead of an earlier
         // record's.
-        let (knew, known) = (cluster.has_no_stale_maintenance(peer), self.group.others.stays);
+        let knew = cluster.has_no_stale_maintenance(peer);
+        let known = self.group.others.stays;
         let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
         // A peer that shut down cleanly has removed its addresses.
         let left = peer.presence == PeerPresence::Left;
@@ -312,7 +323,9 @@ impl SafetyCheck<'_> {
     /// Checks a live peer. It must have released the group to us, or have acknowledged our `Want` while not running the
     /// group. The peer needs the same confirmation from us, so two nodes cannot start the group at once.
     fn check_live_peer(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
-        let (cluster, name, id) = (self.cluster, || peer.name.clone(), self.group.settings.id);
+        let cluster = self.cluster;
+        let name = || peer.name.clone();
+        let id = self.group.settings.id;
         if peer.incarnation.beat.is_none() {
             return match (peer.incarnation.protocol, &self.agreed) {
                 (PeerProtocol::Heartbeat, Some(agreed)) => agreed.clone(),
@@ -401,7 +414,8 @@ impl Cluster {
 }
 
 fn release_reason(peer: &Peer, fitness: Fitness, group: &ManagedGroup, cluster: &Cluster) -> ReleaseReason {
-    let behind = cluster.compare_reach(peer, group).filter(|outreach| outreach.ours > outreach.theirs);
+    let behind =
+        cluster.compare_reach(peer, group).filter(|reach_comparison| reach_comparison.ours > reach_comparison.theirs);
     match fitness {
         _ if peer.is_leaving() => ReleaseReason::Leaving,
         Fitness::NoCarrier => ReleaseReason::NoCarrier,

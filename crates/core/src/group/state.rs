@@ -192,7 +192,7 @@ impl GroupState {
     fn awaited(&mut self) -> Option<&mut Option<Sequence>> {
         match self {
             GroupState::Want { said, .. } | GroupState::Found(LeftoverState { said, .. }) => Some(said),
-            GroupState::Held(ActiveGroup { carrier_loss: Some(uncabled), .. }) => Some(&mut uncabled.said),
+            GroupState::Held(ActiveGroup { carrier_loss: Some(no_carrier), .. }) => Some(&mut no_carrier.said),
             _ => None,
         }
     }

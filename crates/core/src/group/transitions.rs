@@ -26,7 +26,8 @@ impl ManagedGroup {
             self.epochs.given = Some(self.epochs.known);
         }
         self.state = state;
-        (self.explanation.since, self.explanation.why) = (now, why.to_owned());
+        self.explanation.since = now;
+        self.explanation.why = why.to_owned();
         self.explanation.refusal = None;
         match self.claim_state() {
             ClaimState::Starting | ClaimState::Stopping => self.explanation.decision = GroupDecision::at(now),
@@ -63,7 +64,8 @@ impl ManagedGroup {
     /// Starts the group in a new epoch, consuming the proof.
     pub(crate) fn take(&mut self, proof: SafeToTake, highest_epoch: u64, hold: ActiveGroup, now: Moment) -> GroupStep {
         debug_assert_eq!(proof.group(), self.settings.id);
-        let (why, with) = (proof.why(), proof.switchover_source().cloned());
+        let why = proof.why();
+        let with = proof.switchover_source().cloned();
         self.epochs.known = self.epochs.known.max(highest_epoch).saturating_add(1);
         self.epochs.held = self.epochs.known;
         self.others.elders.clear();
@@ -88,12 +90,13 @@ impl ManagedGroup {
         // Adoption is not a new start, so the epoch is not incremented.
         self.epochs.known = self.epochs.known.max(highest_epoch);
         let in_part = self.leftover().is_some_and(|leftover| leftover.in_part);
-        let (up, ailing) = (untouched || !in_part, (untouched && in_part).then(|| DeferredFailure::new(IN_PART, now)));
+        let up = untouched || !in_part;
+        let failing = (untouched && in_part).then(|| DeferredFailure::new(IN_PART, now));
         self.enter(
             GroupState::Held(ActiveGroup {
                 up,
                 failback_pending: due_home,
-                deferred_failure: ailing,
+                deferred_failure: failing,
                 ..ActiveGroup::default()
             }),
             now,
@@ -108,7 +111,8 @@ impl ManagedGroup {
 
     /// Stops the group. The target node of an earlier stop is kept.
     pub(crate) fn stop(&mut self, why: &str, now: Moment) -> GroupStep {
-        let (in_order, gift) = (self.has_addresses(), self.take_release());
+        let in_order = self.has_addresses();
+        let gift = self.take_release();
         self.enter(GroupState::Stopping { gift, in_order }, now, why);
         GroupStep::job_and_event(self.stop_kind(), GroupChange::Releasing, why)
     }
@@ -224,16 +228,17 @@ impl ManagedGroup {
             }
             (GroupState::Held(_), _) => {
                 let runs = matches!(condition, GroupCondition::Running | GroupCondition::Lasts { .. });
-                let was_ailing = self.hold_mut().and_then(|hold| hold.deferred_failure.take());
-                if runs && was_ailing.is_some() {
+                let was_failing = self.hold_mut().and_then(|hold| hold.deferred_failure.take());
+                if runs && was_failing.is_some() {
                     self.explanation.why = "the group is running again; it was started outside Systole".into();
                 }
                 if untouched {
-                    let still = was_ailing.map_or_else(|| IN_PART.to_owned(), |ailing| ailing.why);
+                    let still = was_failing.map_or_else(|| IN_PART.to_owned(), |failing| failing.why);
                     if let Some(hold) = self.hold_mut() {
                         // Do not repeat an interrupted start during maintenance. The inspection at its end finds what
                         // is missing.
-                        (hold.up, hold.deferred_failure) = (true, (!runs).then(|| DeferredFailure::new(&still, now)));
+                        hold.up = true;
+                        hold.deferred_failure = (!runs).then(|| DeferredFailure::new(&still, now));
                     }
                     return GroupStep::default();
                 }

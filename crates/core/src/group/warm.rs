@@ -75,7 +75,9 @@ impl ManagedGroup {
     /// Sets the explanation that `status` shows for an idle group.
     fn explain_idle(&mut self, why: &str, now: Moment) {
         if matches!(self.state, GroupState::Idle(_)) {
-            (self.explanation.why, self.explanation.since, self.explanation.refusal) = (why.to_owned(), now, None);
+            self.explanation.why = why.to_owned();
+            self.explanation.since = now;
+            self.explanation.refusal = None;
         }
     }
 

@@ -39,7 +39,8 @@ impl IncarnationRecord {
         if !matches!(message.body, MessageBody::Status { .. }) {
             return None;
         }
-        let (life, top) = (number.0, number.1.0);
+        let life = number.0;
+        let top = number.1.0;
         let mut word = IncarnationRecord {
             generation: life,
             top,
@@ -58,7 +59,8 @@ impl IncarnationRecord {
         let steps = u32::try_from(number.saturating_sub(self.top)).unwrap_or(u32::MAX);
         self.seen = self.seen.checked_shl(steps).unwrap_or(0) | 1;
         // Any kind of message shows that the peer is alive, even a shutdown notice that overtook the last heartbeat.
-        (self.top, self.at) = (number, now);
+        self.top = number;
+        self.at = now;
         match &message.body {
             MessageBody::Status { beat, .. } => {
                 self.said = number;
@@ -130,10 +132,8 @@ impl IncarnationRecord {
 impl LegacyHoldings {
     fn report(&mut self, hold: LegacyGroupSet, full: bool) {
         // In the peer's report, `local` means the groups whose home is the peer.
-        let (theirs, ours) = (
-            matches!(hold, LegacyGroupSet::Local | LegacyGroupSet::All),
-            matches!(hold, LegacyGroupSet::Foreign | LegacyGroupSet::All),
-        );
+        let theirs = matches!(hold, LegacyGroupSet::Local | LegacyGroupSet::All);
+        let ours = matches!(hold, LegacyGroupSet::Foreign | LegacyGroupSet::All);
         let all = full || hold == LegacyGroupSet::None;
         (self.ours, self.theirs) = if all { (ours, theirs) } else { (self.ours || ours, self.theirs || theirs) };
     }

@@ -131,7 +131,8 @@ impl GuardedPeer {
         if generation == word.generation && (!fresh || sequence.0 - word.top <= FAR) {
             word.advance(message, sequence.0, now);
             // Only a new message of the current incarnation proves that the daemon is up. An older one may be replayed.
-            (self.refused, self.examined) = (None, None);
+            self.refused = None;
+            self.examined = None;
             self.next.clear();
             return false;
         }

@@ -56,8 +56,10 @@ impl SentDigests {
             Some(_) if number.0 == self.newest.0 => "the sequence number was already used for a different message",
             _ => "the number is out of order",
         };
-        let (life, last) = (number.0.0, sequence.0);
-        let (newest_life, newest) = (self.newest.0.0, self.newest.1.0);
+        let life = number.0.0;
+        let last = sequence.0;
+        let newest_life = self.newest.0.0;
+        let newest = self.newest.1.0;
         let what = format!(
             "{} tried to send message {last} of generation {life} after message {newest} of generation \
              {newest_life}: {what}",

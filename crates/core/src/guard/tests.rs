@@ -55,7 +55,8 @@ fn guard(known: &[(NodeName, Generation, Sequence)]) -> Guard {
 }
 
 fn message(from: &str, life: u64, number: Option<u64>, body: MessageBody) -> Message {
-    let (generation, sequence) = (Some(Generation(life)), number.map(Sequence));
+    let generation = Some(Generation(life));
+    let sequence = number.map(Sequence);
     Message { from: name(from), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 

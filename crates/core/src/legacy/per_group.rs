@@ -21,7 +21,8 @@ impl Cluster {
         // runs them and sends no request, so release them here.
         let stayed = old.had_not_missed_us(&self.clock);
         for index in 0..self.groups.len() {
-            let (id, here) = (self.groups[index].settings.id, self.groups[index].claim_state());
+            let id = self.groups[index].settings.id;
+            let here = self.groups[index].claim_state();
             let key = self.groups[index].settings.key.clone();
             let free = matches!(here, ClaimState::Idle | ClaimState::Want);
             match old.single.get(&id).copied() {

@@ -43,7 +43,8 @@ impl Cluster {
             PeerPresence::Alive { .. } if peer.incarnation.protocol == PeerProtocol::Unknown => return,
             PeerPresence::Alive { .. } => {}
         }
-        let (state, life) = (peer.state, peer.incarnation.generation);
+        let state = peer.state;
+        let life = peer.incarnation.generation;
         let held = self.held_now();
         let mut old = self.legacy.take().unwrap_or_else(|| LegacyState::joining(held));
         old.observe_incarnation(life, self.legacy_recovery_deadline(), self.taken_halves());

@@ -4,7 +4,8 @@ use super::{GroupSafeguards, LevelLimit, SafeguardEvidence, Safeguards, StorageK
 
 /// The limit of a cluster in which no single fault causes a split brain.
 pub fn ceiling(safeguards: &Safeguards, evidence: &SafeguardEvidence) -> LevelLimit {
-    let (quorum, fence) = (safeguards.has_quorum(evidence), safeguards.has_fence(evidence));
+    let quorum = safeguards.has_quorum(evidence);
+    let fence = safeguards.has_fence(evidence);
     if !quorum && !fence {
         return match safeguards.nodes {
             _ if safeguards.quorum => LevelLimit::QuorumInactive,

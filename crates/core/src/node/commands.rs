@@ -288,7 +288,8 @@ fn move_single_legacy_group(
 /// Returns a refusal if a group cannot start on this node, or clients could not reach it. No operator can override
 /// this.
 fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<ClusterResponse> {
-    let (me, of) = (&cluster.settings.me, |index: &usize| &cluster.groups[*index]);
+    let me = &cluster.settings.me;
+    let of = |index: &usize| &cluster.groups[*index];
     groups.iter().find_map(|index| {
         let lost = || cluster.peers.values().any(|peer| cluster.is_local_node_cut_off(peer, of(index)));
         let why = match cluster.obstacle(*index) {

@@ -20,7 +20,8 @@ const REPORTED_FOR: Duration = Duration::from_secs(1);
 
 impl Cluster {
     pub(crate) fn reconcile_connectivity(&mut self) {
-        let (now, is_doubtful) = (self.clock.now, self.is_connectivity_doubtful());
+        let now = self.clock.now;
+        let is_doubtful = self.is_connectivity_doubtful();
         self.network.connectivity = match self.network.connectivity {
             Connectivity::Unchecked if is_doubtful => Connectivity::Checking { since: now, cut_off: false },
             Connectivity::Checking { since, cut_off } => match self.reaches_neighbour(since) {

@@ -43,7 +43,8 @@ impl Cluster {
             if claim.state.runs() {
                 claim.fitness = Fitness::Failed;
             }
-            (claim.state, claim.to) = (ClaimState::Idle, None);
+            claim.state = ClaimState::Idle;
+            claim.to = None;
         }
         MessageBody::Status {
             state: self.incarnation.state,

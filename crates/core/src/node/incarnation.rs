@@ -72,7 +72,8 @@ pub(crate) struct HandsState {
 
 impl LocalIncarnation {
     pub(crate) fn starting(identity: NodeIdentity, now: Moment) -> LocalIncarnation {
-        let (state, course) = (NodeState::Up, LifecycleStage::Running);
+        let state = NodeState::Up;
+        let course = LifecycleStage::Running;
         LocalIncarnation {
             identity,
             started: now,

@@ -49,8 +49,8 @@ impl Cluster {
                     if self.legacy_peer().is_some() {
                         // Keep sending heartbeats for a while, so that the legacy peer can detect a lost notice and
                         // request it again.
-                        let patience = self.keepalive().saturating_mul(2);
-                        let until = self.clock.now + patience.clamp(LINGER_MIN, LINGER_MAX);
+                        let timeout = self.keepalive().saturating_mul(2);
+                        let until = self.clock.now + timeout.clamp(LINGER_MIN, LINGER_MAX);
                         self.incarnation.stage = LifecycleStage::Lingering { until };
                         return;
                     }

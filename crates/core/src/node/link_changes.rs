@@ -87,9 +87,11 @@ impl Cluster {
         if self.groups.iter().any(|group| group.settings.interfaces.iter().any(|i| **i == *link.0)) {
             return;
         }
-        let (now, pause) = (self.clock.now, self.keepalive());
+        let now = self.clock.now;
+        let pause = self.keepalive();
         // Ignore a flapping cable. One earlier loss is tolerated, because that is normal while both nodes boot.
-        let (held, holds) = (now.since(self.network.reconnected), STABLE_AFTER.max(pause));
+        let held = now.since(self.network.reconnected);
+        let holds = STABLE_AFTER.max(pause);
         let losses = self.network.links.get_mut(link).map_or(0, |medium| {
             let before = if held < holds { medium.losses } else { 0 };
             medium.losses = before.saturating_add(1);

@@ -89,18 +89,22 @@ impl Cluster {
         let missed = |link: &&LinkName| self.network.outside.interfaces.iter().any(|interface| **interface == *link.0);
         let link = self.settings.links.iter().find(missed)?.clone();
         let group = self.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
-        let answered = self.compare_neighbours(peer, group).map(|outreach| (outreach.ours > 0, outreach.theirs > 0));
+        let answered = self
+            .compare_neighbours(peer, group)
+            .map(|reach_comparison| (reach_comparison.ours > 0, reach_comparison.theirs > 0));
         Some(LinkPartition { link, answered })
     }
 
     /// Returns whether this node reaches neighbours on the group's network and the peer does not.
     pub(crate) fn is_peer_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        self.compare_neighbours(peer, group).is_some_and(|outreach| outreach.ours > outreach.theirs)
+        self.compare_neighbours(peer, group)
+            .is_some_and(|reach_comparison| reach_comparison.ours > reach_comparison.theirs)
     }
 
     /// Returns whether the peer reaches neighbours on the group's network and this node does not.
     pub(crate) fn is_local_node_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        self.compare_neighbours(peer, group).is_some_and(|outreach| outreach.theirs > outreach.ours)
+        self.compare_neighbours(peer, group)
+            .is_some_and(|reach_comparison| reach_comparison.theirs > reach_comparison.ours)
     }
 
     /// Compares both nodes' probe results on the group's networks. Returns `None` if they have no host in common.
@@ -115,16 +119,17 @@ impl Cluster {
             |(interface, _): &(&String, &Vec<ExternalHost>)| group.settings.interfaces.contains(interface);
         let ours = self.network.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
         let known = ours.filter_map(|host| Some((host, theirs.iter().find(|seen| seen.id == host.id)?.answers)));
-        let (mut routers, mut neighbours) = (None, None);
+        let mut routers = None;
+        let mut neighbours = None;
         for (host, there) in known {
             let found = if host.router { &mut routers } else { &mut neighbours };
             let (before_here, before_there) = found.unwrap_or_default();
             *found = Some((before_here || host.answers, before_there || there));
         }
-        let outreach =
+        let reach_comparison =
             |of| move |(ours, theirs): (bool, bool)| ReachComparison { ours: ours.into(), theirs: theirs.into(), of };
-        let routers = routers.map(outreach(OutsideHostKind::Router));
-        let answered = routers.filter(|outreach| outreach.ours + outreach.theirs > 0);
-        answered.or(neighbours.map(outreach(OutsideHostKind::Neighbours))).or(routers)
+        let routers = routers.map(reach_comparison(OutsideHostKind::Router));
+        let answered = routers.filter(|reach_comparison| reach_comparison.ours + reach_comparison.theirs > 0);
+        answered.or(neighbours.map(reach_comparison(OutsideHostKind::Neighbours))).or(routers)
     }
 }

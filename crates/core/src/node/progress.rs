@@ -24,7 +24,8 @@ enum MoveProgress {
 impl Cluster {
     /// Responds to the requests that have succeeded, failed or timed out. Returns true if any did not succeed.
     pub(crate) fn reconcile_requests(&mut self) -> bool {
-        let (mut index, mut refused) = (0, false);
+        let mut index = 0;
+        let mut refused = false;
         while index < self.requests.pending.len() {
             if self.requests.pending[index].groups.iter().any(|(group, _)| is_worked_on(self, *group)) {
                 self.requests.pending[index].worked_on = self.clock.now;

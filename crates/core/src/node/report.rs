@@ -95,7 +95,8 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
 }
 
 fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
-    let (timing, observed) = (cluster.settings.timing, peer.gaps.observed());
+    let timing = cluster.settings.timing;
+    let observed = peer.gaps.observed();
     let early = cluster.fast_timeout(peer);
     SilenceStatus {
         verdict_ms: ms(early.map_or(peer.failure_timeout(timing.deadtime()), |early| early.after)),
@@ -158,7 +159,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         warm: cluster.warm_status(index),
         follows: group.follow_status(),
         replica: cluster.replica_status(index),
-        left_failed: group.hold().and_then(|hold| hold.deferred_failure.as_ref()).map(|ailing| ailing.why.clone()),
+        left_failed: group.hold().and_then(|hold| hold.deferred_failure.as_ref()).map(|failing| failing.why.clone()),
     })
 }
 

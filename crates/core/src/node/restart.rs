@@ -122,7 +122,8 @@ impl Cluster {
         let missing = asked_ones().find(|p| !self.is_awaited_by(p, within, said));
         let why = self.restart_blocker().or_else(|| {
             let late = missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?;
-            let (name, deadtime) = (&late.name, seconds(self.deadtime()));
+            let name = &late.name;
+            let deadtime = seconds(self.deadtime());
             Some(format!(
                 "{name} did not confirm the restart within {} and would take over after deadtime ({deadtime}): \
                  it runs an older version, is busy, or does not receive this node's heartbeats; nothing has \
@@ -142,7 +143,8 @@ impl Cluster {
 
     /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
     fn is_awaited_by(&self, peer: &Peer, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
-        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        let me = &self.settings.me;
+        let life = self.incarnation.identity.generation;
         let heard =
             peer.is_alive() && said.is_some_and(|(number, _)| peer.incarnation.has_acknowledged(me, life, number));
         let waits = |w: &RestartWait| w.node == *me && u64::from(w.for_ms) >= ms(within);

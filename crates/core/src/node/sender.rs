@@ -62,7 +62,9 @@ impl HeartbeatSender {
 
     /// Restarts the sequence numbers for a new generation. The heartbeat schedule is unchanged.
     pub(crate) fn begin_incarnation(&mut self, before_first: Sequence) {
-        (self.before_first, self.last_sequence, self.send_pending) = (before_first, before_first, true);
+        self.before_first = before_first;
+        self.last_sequence = before_first;
+        self.send_pending = true;
         self.marks = Default::default();
         self.others.clear();
         self.history.clear();
@@ -122,7 +124,8 @@ impl HeartbeatSender {
 
     /// Allocates the sequence number for a heartbeat, and records it as sent.
     pub(crate) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
-        (self.send_pending, self.last_sent_at) = (false, now);
+        self.send_pending = false;
+        self.last_sent_at = now;
         self.newest_beat = self.advance();
         let [_, last] = self.marks;
         if now.since(last.0) >= keepalive * 2 {

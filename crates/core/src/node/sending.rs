@@ -106,14 +106,18 @@ impl Cluster {
                 sequence: p.incarnation.received_up_to(),
             })
         };
-        let (pings, back_within_ms, waits) = (self.pings.count(), self.back_within_ms(), self.waits());
-        let (outlook, maintenance, vote) = (self.neighbour_report(), self.maintenance_record(), self.quorum.vote());
+        let pings = self.pings.count();
+        let back_within_ms = self.back_within_ms();
+        let waits = self.waits();
+        let reachability = self.neighbour_report();
+        let maintenance = self.maintenance_record();
+        let vote = self.quorum.vote();
         let copies: Vec<_> = self.replicas().map(LocalReplica::announcement).collect();
         let version = match pings {
             _ if vote.is_some_and(|vote| vote.challenge.is_some() || vote.response.is_some()) => BEAT_WITH_CHALLENGE,
             _ if !copies.is_empty() => BEAT_WITH_REPLICAS,
             _ if vote.is_some() => BEAT_WITH_VOTE,
-            _ if outlook.is_some() || maintenance.is_some() => BEAT_WITH_NEIGHBOURS,
+            _ if reachability.is_some() || maintenance.is_some() => BEAT_WITH_NEIGHBOURS,
             _ if back_within_ms.is_some() || !waits.is_empty() => BEAT_WITH_RESTART,
             Some(_) => BEAT_WITH_PINGS,
             None => BEAT_WITHOUT_PINGS,
@@ -123,7 +127,7 @@ impl Cluster {
             pings,
             back_within_ms,
             waits,
-            neighbours: outlook,
+            neighbours: reachability,
             maintenance,
             vote,
             copies,

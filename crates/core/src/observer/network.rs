@@ -25,7 +25,8 @@ pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
 }
 
 fn detection(cluster: &Cluster, index: usize) -> Option<DetectionTime> {
-    let (settings, group) = (&cluster.settings, &cluster.groups[index]);
+    let settings = &cluster.settings;
+    let group = &cluster.groups[index];
     if let Some(limit) = DetectionLimit::of(settings, &group.settings) {
         return Some(DetectionTime::at_deadtime(settings, limit));
     }

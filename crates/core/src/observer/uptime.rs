@@ -67,7 +67,8 @@ impl UptimeTracker {
     }
 
     fn begin(&mut self, on: Option<&NodeName>, exact: bool, at: Moment) {
-        (self.period, self.changed) = (Some((UptimePeriod { on: on.cloned(), for_ms: 0, exact }, at)), true);
+        self.period = Some((UptimePeriod { on: on.cloned(), for_ms: 0, exact }, at));
+        self.changed = true;
     }
 
     /// Records that the group runs on `node`. Returns true if the run is new and its start was not observed.
@@ -126,7 +127,8 @@ impl UptimeTracker {
             (true, true) => ours.for_ms.saturating_sub(theirs.for_ms) > SAME_MS,
         };
         if better {
-            (self.period, self.changed) = (Some((theirs, now)), true);
+            self.period = Some((theirs, now));
+            self.changed = true;
         }
     }
 

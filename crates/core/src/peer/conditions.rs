@@ -19,14 +19,17 @@ const ICMP_RATE_LIMIT: Duration = Duration::from_secs(1);
 impl Cluster {
     /// Records a rejected frame from a peer.
     pub(crate) fn on_rejected_frame(&mut self, link: LinkName, node: &NodeName, why: RejectReason, placed: bool) {
-        let (now, fresh) = (self.clock.now, self.deadtime());
+        let now = self.clock.now;
+        let fresh = self.deadtime();
         let Some(peer) = self.peers.get_mut(node) else { return };
         RejectionStreak::add(&mut peer.refused.streak, (why, link, placed), fresh, now);
     }
 
     /// Reports peers from which only rejected frames arrive.
     pub(crate) fn report_rejected_frames(&mut self) {
-        let (now, fresh, mut events) = (self.clock.now, self.deadtime(), Vec::new());
+        let now = self.clock.now;
+        let fresh = self.deadtime();
+        let mut events = Vec::new();
         for peer in self.peers.values_mut().filter(|p| !p.is_alive()) {
             if let Some(row) = peer.refused.streak.as_mut().filter(|row| !row.told && row.lasts(fresh, now)) {
                 row.told = true;
@@ -55,7 +58,8 @@ impl Cluster {
 
     /// Reports live peers that do not receive our heartbeats, and their recovery.
     pub(crate) fn report_one_way_peers(&mut self) {
-        let (now, after) = (self.clock.now, self.one_way_timeout());
+        let now = self.clock.now;
+        let after = self.one_way_timeout();
         let heard = |p: &Peer| self.hears_us(p);
         // Fast path: no peer has or had a one-way link.
         if self.peers.values().all(|p| p.deaf.is_none() && heard(p) != Some(false)) {
@@ -82,7 +86,8 @@ impl Cluster {
         let mut named = Vec::new();
         let row = peer.refused.streak.as_ref().filter(|row| !peer.is_alive() && row.lasts(fresh, self.clock.now));
         if let Some(RejectionStreak { why, link, last, .. }) = row {
-            let (link, last_ms) = (link.clone(), ms(self.clock.now.since(*last)));
+            let link = link.clone();
+            let last_ms = ms(self.clock.now.since(*last));
             named.push(match why {
                 RejectReason::Key => PeerProblem::WrongKey { link, last_ms },
                 RejectReason::Version => PeerProblem::WrongVersion { link, last_ms },

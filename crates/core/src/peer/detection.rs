@@ -132,12 +132,14 @@ impl Cluster {
         self.try_candidates();
         let timing = self.settings.timing;
         let verdict = |peer: &Peer| {
-            let (limit, early) = (dead_timeout(peer, timing)?, self.detect_fast_failure(peer));
+            let limit = dead_timeout(peer, timing)?;
+            let early = self.detect_fast_failure(peer);
             let dead = self.clock.due(peer.heard.silence.reaches(limit)) || early.is_some();
             dead.then(|| (peer.name.clone(), early.or_else(|| self.fast_timeout(peer).err())))
         };
         let dead: Vec<_> = self.peers.values().filter_map(verdict).collect();
-        let (now, mut events) = (self.clock.now, Vec::new());
+        let now = self.clock.now;
+        let mut events = Vec::new();
         for peer in self.peers.values_mut() {
             // Missing heartbeats during an announced restart are not a link fault.
             if peer.restart.is_none() {
@@ -145,7 +147,8 @@ impl Cluster {
                 events.extend(links.into_iter().map(|link| Event::LinkDead { node: peer.name.clone(), link }));
             }
             let Some((node, limit)) = dead.iter().find(|(node, _)| *node == peer.name).cloned() else { continue };
-            let (last_heard, questioned) = (peer.heard.last, peer.heard.asked.first());
+            let last_heard = peer.heard.last;
+            let questioned = peer.heard.asked.first();
             peer.mark_gone(
                 PeerPresence::Dead(SilenceTimeline { last_heard, questioned, verdict: now, limit }),
                 self.sender.last_sequence,
@@ -180,16 +183,16 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn on_host_check_result(&mut self, node: &NodeName, pulse: HostCheckResult) {
+    pub(crate) fn on_host_check_result(&mut self, node: &NodeName, host_probe: HostCheckResult) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         if let Some(stop) = &mut peer.host_probe.outage
-            && pulse == HostCheckResult::Beats
+            && host_probe == HostCheckResult::Beats
         {
             stop.over.get_or_insert(self.clock.now);
         }
         for sign in FailureSign::ALL {
             if let Some(examination @ HostCheckState::Running) = sign.host_check(peer) {
-                *examination = HostCheckState::Over(pulse);
+                *examination = HostCheckState::Over(host_probe);
             }
         }
     }

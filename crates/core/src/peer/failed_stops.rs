@@ -29,7 +29,8 @@ impl FailedStops {
 
     /// Clears the record, because the peer's current claims supersede it.
     pub(super) fn clear(&mut self) {
-        (self.before, self.doubted) = (BTreeSet::new(), None);
+        self.before = BTreeSet::new();
+        self.doubted = None;
     }
 
     /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.

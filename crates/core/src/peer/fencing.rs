@@ -134,7 +134,8 @@ impl Cluster {
             if !self.should_fence(peer) {
                 continue;
             }
-            let (now, shoot) = (self.clock.now, !self.was_recently_fenced(peer));
+            let now = self.clock.now;
+            let shoot = !self.was_recently_fenced(peer);
             let (since, pause) = match peer.fencing.attempt {
                 FenceProgress::Failed { at, .. } => (at, RETRY_INTERVAL),
                 _ if self.fences_first(peer) => (now, Duration::ZERO),

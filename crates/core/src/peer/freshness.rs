@@ -176,13 +176,14 @@ impl Cluster {
     /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
     /// hold its groups.
     fn try_candidate(&mut self, from: &NodeName) {
-        let (patience, deadtime) = (self.max_heartbeat_gap(), self.deadtime());
+        let timeout = self.max_heartbeat_gap();
+        let deadtime = self.deadtime();
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(candidate) = &peer.candidate else { return };
         // Our own stall does not extend this timeout: if the known incarnation were alive, its messages would have been
         // queued for us.
         let known_is_silent =
-            || !self.clock.stalls.draining && peer.heard.last.is_none_or(|at| self.clock.due(at + patience));
+            || !self.clock.stalls.draining && peer.heard.last.is_none_or(|at| self.clock.due(at + timeout));
         let is_dead = || self.clock.due(peer.heard.silence.reaches(deadtime));
         let followed = || candidate.is_rising() && known_is_silent() || is_dead();
         if !candidate.has_status() || (peer.is_alive() && !followed()) {
@@ -220,7 +221,9 @@ impl Cluster {
 
     /// Records that the node's previous incarnation ended while it held these groups.
     fn note_crash(&mut self, node: &NodeName, held: &[GroupId]) {
-        let (now, stable, failback) = (self.clock.now, self.deadtime(), self.settings.failback);
+        let now = self.clock.now;
+        let stable = self.deadtime();
+        let failback = self.settings.failback;
         let mut events = Vec::new();
         for group in &mut self.groups {
             group.others.elders.remove(node);

@@ -63,8 +63,12 @@ impl GapTracker {
 
     /// The longest gaps of the last seven days, including those not yet persisted.
     pub(crate) fn observed(&self) -> ObservedGaps {
-        let ObservedGaps { worst_ms, for_s, probe_gap_ms: pulse_ms } = self.remembered;
-        ObservedGaps { worst_ms: worst_ms.max(ms(self.since)), for_s, probe_gap_ms: pulse_ms.max(self.probe_gaps.0) }
+        let ObservedGaps { worst_ms, for_s, probe_gap_ms: host_probe_ms } = self.remembered;
+        ObservedGaps {
+            worst_ms: worst_ms.max(ms(self.since)),
+            for_s,
+            probe_gap_ms: host_probe_ms.max(self.probe_gaps.0),
+        }
     }
 
     /// The assumed packet loss ratio: 1.5 times the measured one, since rare losses may not have been observed.
@@ -84,7 +88,8 @@ impl GapTracker {
         }
         let for_s = self.watched.as_secs();
         self.watched -= Duration::from_secs(for_s);
-        (self.reported, self.unreported) = (now, Duration::ZERO);
+        self.reported = now;
+        self.unreported = Duration::ZERO;
         Some(ObservedGaps { worst_ms, for_s, probe_gap_ms: std::mem::take(&mut self.probe_gaps.1) })
     }
 }

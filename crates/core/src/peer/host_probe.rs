@@ -71,19 +71,19 @@ impl Cluster {
     pub(crate) fn on_host_probe_change(&mut self, node: Option<&NodeName>, echo: HostProbeChange) {
         let now = self.clock.now;
         let asked = |peer: &&mut Peer| node.is_none_or(|node| peer.name == *node) && !peer.host_probe.links.is_empty();
-        let Some(Peer { host_probe: pulse, gaps, .. }) = self.peers.values_mut().find(asked) else { return };
+        let Some(Peer { host_probe, gaps, .. }) = self.peers.values_mut().find(asked) else { return };
         match echo {
             HostProbeChange::Answers(protocol) => {
-                pulse.answers = Some(protocol);
-                pulse.outage.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
-                if let Some((gap, _)) = pulse.open_gap.take().filter(|(_, until)| now <= *until) {
+                host_probe.answers = Some(protocol);
+                host_probe.outage.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
+                if let Some((gap, _)) = host_probe.open_gap.take().filter(|(_, until)| now <= *until) {
                     gaps.note_probe_gap(gap);
                 }
             }
             HostProbeChange::Missing => {
-                let Some(protocol) = pulse.answers.take() else { return };
+                let Some(protocol) = host_probe.answers.take() else { return };
                 let silence = SilenceTimer::starting(now - protocol.pace().missing_after());
-                pulse.outage = Some(ProbeOutage {
+                host_probe.outage = Some(ProbeOutage {
                     protocol,
                     silence,
                     noticed: now,
@@ -99,7 +99,8 @@ impl Cluster {
     /// A gap counts only if a longer timeout could have avoided a failover. So it is ignored if it exceeded deadtime,
     /// this node was the isolated one, a serial link bridged it, or the peer stopped or suspended its groups by itself.
     pub(super) fn learn_probe_gap(&mut self, heard_on: &LinkName, message: &Message) {
-        let (now, deadtime) = (self.clock.now, self.deadtime());
+        let now = self.clock.now;
+        let deadtime = self.deadtime();
         let reconnected = self.network.reconnected;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
         let Some(stop) = peer.host_probe.outage else { return };
@@ -133,7 +134,8 @@ impl Cluster {
 
     /// The time from the peer's last probe reply until it is declared dead, if the host probe can decide that.
     pub(crate) fn host_probe_time(&self, peer: &Peer) -> Option<Duration> {
-        let (protocol, floor) = (peer.host_probe.answers?, self.min_fast_timeout(peer).ok()?);
+        let protocol = peer.host_probe.answers?;
+        let floor = self.min_fast_timeout(peer).ok()?;
         Some(peer.host_probe_detection_time(protocol, floor).max(self.withdrawal_time(peer, protocol)?))
     }
 

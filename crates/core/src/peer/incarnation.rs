@@ -88,7 +88,9 @@ impl PeerIncarnation {
     pub(crate) fn next(&self, generation: Generation, said: Sequence) -> PeerIncarnation {
         // A peer that lost its disk may reuse its generation, so keep the replay limit in that case.
         let floor = if self.generation == Some(generation) { self.floor } else { Sequence(0) };
-        let (generation, dialect, proof) = (Some(generation), self.protocol, LivenessProof::wanted(said));
+        let generation = Some(generation);
+        let dialect = self.protocol;
+        let proof = LivenessProof::wanted(said);
         PeerIncarnation { generation, floor, protocol: dialect, proof, ..PeerIncarnation::default() }
     }
 
@@ -112,7 +114,8 @@ impl PeerIncarnation {
     /// Returns the generation and sequence number if they are due to be persisted: periodically, after any progress if
     /// `at_once` is set, or because data stored with them have `changed`.
     pub(crate) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
-        let (generation, sequence) = (self.generation?, self.newest());
+        let generation = self.generation?;
+        let sequence = self.newest();
         let due = self
             .remembered
             .is_none_or(|last| sequence.0.saturating_sub(last.0) >= PERSIST_EVERY || (at_once && sequence > last));

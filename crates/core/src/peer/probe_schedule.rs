@@ -173,7 +173,9 @@ mod tests {
 
     /// Probes a living machine for `span`. `passes` says whether a ping at that time is answered. Returns the time of the last ping.
     fn last_ping(span: Duration, mut passes: impl FnMut(Duration) -> bool) -> (Duration, HostProbeSchedule) {
-        let (mut pulser, mut now, mut last) = (HostProbeSchedule::default(), Duration::ZERO, Duration::ZERO);
+        let mut pulser = HostProbeSchedule::default();
+        let mut now = Duration::ZERO;
+        let mut last = Duration::ZERO;
         while now < span {
             last = if pulser.wants_ping() { now } else { last };
             let echo = (pulser.wants_ping() && passes(now)).then_some(HostProbeProtocol::Icmp);

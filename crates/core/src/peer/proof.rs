@@ -47,11 +47,12 @@ impl Cluster {
     pub(crate) fn check_liveness_proof(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.incarnation.proof.beats = peer.incarnation.proof.beats.saturating_add(1);
-        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        let me = &self.settings.me;
+        let life = self.incarnation.identity.generation;
         peer.incarnation.lags =
             peer.incarnation.beat.is_some() && !peer.incarnation.has_acknowledged(me, life, self.sender.arrived());
-        let (enough, old) =
-            (peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control, peer.is_legacy());
+        let enough = peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control;
+        let old = peer.is_legacy();
         let Some(peer) = self.peers.get(from) else { return };
         let newer = Sequence(self.proof_above(peer).0.saturating_add(1));
         if (old && enough)

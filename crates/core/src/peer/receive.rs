@@ -97,7 +97,8 @@ impl Cluster {
         let mut events = Vec::new();
         peer.incarnation.uuid = message.uuid.or(peer.incarnation.uuid);
         let number = message.sequence.unwrap_or_default();
-        let (goes_on, before) = (peer.incarnation.window.has_begun(), peer.incarnation.window.last());
+        let goes_on = peer.incarnation.window.has_begun();
+        let before = peer.incarnation.window.last();
         peer.incarnation.window.count(number, now);
         // Late messages do not revive a peer that has shut down. The exception is a peer that restarted with the same
         // generation because its disk was full; it acknowledges our recent messages.
@@ -199,7 +200,8 @@ impl Cluster {
         // heartbeat.
         let urgent = beat.as_ref().is_some_and(|new| calls_for_answer(peer, new, again));
         let about_us = beat.as_ref().and_then(|b| b.acks.iter().find(|h| h.node == self.settings.me).cloned());
-        (peer.incarnation.beat, peer.incarnation.beat_number) = (beat, number);
+        peer.incarnation.beat = beat;
+        peer.incarnation.beat_number = number;
         if urgent || asked {
             self.sender.send_now();
         }
@@ -323,7 +325,8 @@ impl Cluster {
     /// That version also acknowledges our heartbeat requests, although the preceding heartbeat with a new claim may
     /// still be queued on a serial link. Such an acknowledgement is replaced with the previous one.
     fn correct_acknowledgement(&self, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
-        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        let me = &self.settings.me;
+        let life = self.incarnation.identity.generation;
         let ours = |h: &PeerAck| h.node == *me && h.generation == life;
         let named = beat.acks.iter().position(|h| ours(h) && self.sender.is_no_beat(h.sequence));
         if let Some(place) = named {

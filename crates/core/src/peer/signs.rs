@@ -114,7 +114,8 @@ impl FailureSign {
 
 /// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is busy (decision 28).
 fn cable(cluster: &Cluster, peer: &Peer) -> Option<SignEvaluation> {
-    let (cut, timing) = (peer.carrier_loss()?, &cluster.settings.timing);
+    let cut = peer.carrier_loss()?;
+    let timing = &cluster.settings.timing;
     let suspected = SignEvaluation { request_heartbeat_at: (!peer.is_legacy()).then_some(cut.at), ..NOTHING };
     // Another link must have carried heartbeats until the carrier dropped. Otherwise both links may simply be broken.
     let others = peer.links.states.iter().filter(|(link, _)| **link != cut.link && cluster.network.works(link));

@@ -96,7 +96,8 @@ pub(crate) struct PeerLinks {
 
 impl PeerLinks {
     pub(crate) fn unseen(links: &[LinkName], now: Moment) -> PeerLinks {
-        let (silence, lag) = (SilenceTimer::starting(now), Duration::ZERO);
+        let silence = SilenceTimer::starting(now);
+        let lag = Duration::ZERO;
         let sight = PeerLink {
             up: false,
             last: None,

@@ -56,7 +56,8 @@ impl Cluster {
     }
 
     fn due_challenge(&self, peer: &Peer) -> Option<ChallengeStep> {
-        let ((look_every, challenge_every), challenges) = (self.challenge_periods()?, &self.quorum.challenges);
+        let (look_every, challenge_every) = self.challenge_periods()?;
+        let challenges = &self.quorum.challenges;
         let is_due = |since: Option<Moment>, pause| since.is_none_or(|since| self.clock.due(since + pause));
         let is_new =
             |theirs: &StoreChallenge| challenges.response.is_none_or(|response| response.value != theirs.value);
@@ -74,12 +75,14 @@ impl Cluster {
 
     pub(crate) fn on_challenge_result(&mut self, result: ChallengeResult) {
         let Some((step, asked_at)) = self.quorum.challenges.asked.take() else { return };
-        let (now, slow) = (self.clock.now, self.slowness(asked_at));
+        let now = self.clock.now;
+        let slow = self.slowness(asked_at);
         // A peer of an earlier version gives no response, so reading the value back is all that can be checked.
         let is_answered = self.partner().is_none_or(|peer| self.is_extended_peer(peer));
         let challenges = &mut self.quorum.challenges;
         let ChallengeStep::Verify(theirs) = step else {
-            (challenges.posted_at, challenges.error) = (Some(asked_at), slow);
+            challenges.posted_at = Some(asked_at);
+            challenges.error = slow;
             match result {
                 ChallengeResult::Posted(challenge) => {
                     challenges.posted = Some((challenge, true));
@@ -98,7 +101,8 @@ impl Cluster {
         match result {
             ChallengeResult::Verified => {
                 challenges.response = Some(ChallengeResponse { value: theirs.value, passed: true });
-                (challenges.peer_passed, challenges.unverified_at) = (Some(now), None);
+                challenges.peer_passed = Some(now);
+                challenges.unverified_at = None;
             }
             ChallengeResult::Failed(fault) => {
                 challenges.response = Some(ChallengeResponse { value: theirs.value, passed: false });
@@ -111,7 +115,8 @@ impl Cluster {
     /// Has the store passed the challenge recently, in every direction that the peer allows? True for any other kind of witness.
     pub(super) fn is_store_verified(&self) -> bool {
         let Some((_, every)) = self.challenge_periods() else { return true };
-        let (challenges, lifetime) = (&self.quorum.challenges, every + self.deadtime().max(GRACE));
+        let challenges = &self.quorum.challenges;
+        let lifetime = every + self.deadtime().max(GRACE);
         let is_fresh = |passed: Option<Moment>| passed.is_some_and(|at| self.clock.now.since(at) <= lifetime);
         let both_ways = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
         is_fresh(challenges.own_passed) && (!both_ways || is_fresh(challenges.peer_passed))

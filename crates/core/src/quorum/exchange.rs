@@ -20,7 +20,8 @@ const FAST_RETRY_PERIOD: Duration = Duration::from_secs(5);
 impl Cluster {
     /// The send time of our heartbeat that `beat` acknowledges.
     fn acknowledged_in(&self, beat: &Beat) -> Option<Moment> {
-        let (me, life) = (&self.settings.me, self.incarnation.identity.generation);
+        let me = &self.settings.me;
+        let life = self.incarnation.identity.generation;
         self.quorum.sent_at(beat.acks.iter().find(|h| h.node == *me && h.generation == life)?.sequence)
     }
 
@@ -40,7 +41,8 @@ impl Cluster {
         beat.copies.iter().for_each(|word| self.on_witness_term(word.replica, mark.map(|mark| (mark, word.term))));
         let (Some(word), said @ Some(_)) = (beat.vote, self.acknowledged_in(beat)) else { return };
         if said >= self.quorum.witness.answered {
-            (self.quorum.witness.answered, self.quorum.witness.out) = (said, word.excluded);
+            self.quorum.witness.answered = said;
+            self.quorum.witness.out = word.excluded;
             self.quorum.witness.mark = mark;
             self.quorum.witness.extended = Some(word).filter(|word| word.extended && self.is_extended());
             if word.excluded != Some(self.node_index(&self.settings.me)) {
@@ -85,11 +87,11 @@ impl Cluster {
             return;
         }
         let voter = |peer: &Peer| {
-            let patience = peer.failure_timeout(self.deadtime());
+            let timeout = peer.failure_timeout(self.deadtime());
             // Schedule a wake-up for when the peer times out, since our vote may change then.
-            self.clock.due(peer.heard.silence.reaches(patience));
+            self.clock.due(peer.heard.silence.reaches(timeout));
             let silence = peer.heard.silence.lasting(self.clock.now);
-            VoterView { seat: self.node_index(&peer.name), silence, timeout: patience, vote: self.vote_of(peer) }
+            VoterView { seat: self.node_index(&peer.name), silence, timeout, vote: self.vote_of(peer) }
         };
         let mut voters = self.peers.values().map(voter);
         let (Some(one), Some(other)) = (voters.next(), voters.next()) else { return };
@@ -107,7 +109,8 @@ impl Cluster {
         let word = third.map(|third| self.own_vote(third.digest));
         // A new store entry needs no extra heartbeat: an active node without its peer creates them constantly.
         let urgent = |word: Option<Vote>| word.map(|word| Vote { store: None, asks: false, ..word });
-        let (before, asks) = (self.quorum.vote, word.is_some_and(|word| word.asks));
+        let before = self.quorum.vote;
+        let asks = word.is_some_and(|word| word.asks);
         let begins = asks
             && before.is_none_or(|before| {
                 !before.asks || Some(before.exclusion_request) != word.map(|w| w.exclusion_request)
@@ -138,7 +141,8 @@ impl Cluster {
     fn own_vote(&self, third: u32) -> Vote {
         let missed = self.peers.values().filter(|peer| self.is_missed(peer));
         let (challenge, response) = self.challenge_fields();
-        let (motion, me) = (self.exclusion_request(), self.node_index(&self.settings.me));
+        let motion = self.exclusion_request();
+        let me = self.node_index(&self.settings.me);
         Vote {
             third,
             number: self.quorum.agreed.number,

@@ -72,17 +72,18 @@ impl Cluster {
     /// Checks that the quorum allows a failover from the peer. Returns the name of the consenting voter, if a vote was
     /// needed.
     pub(crate) fn vote_on(&self, peer: &Peer) -> Result<Option<String>, StartBlocker> {
-        let (rule, silent) = (self.rule(), peer.name.clone());
+        let rule = self.rule();
+        let silent = peer.name.clone();
         let Some(third) = self.third_voter().filter(|_| rule != QuorumRule::Pair && !self.quorum.overridden) else {
             return Ok(None);
         };
         let node = self.third_node(peer);
-        let voice = node.map_or_else(|| third.to_string(), |node| node.name.to_string());
+        let voter = node.map_or_else(|| third.to_string(), |node| node.name.to_string());
         if let Some(by) = self.spared_by(peer) {
             return Err(StartBlocker::LeftAlone { silent, by: by.clone() });
         }
         if rule.allows_failover(self.is_excluded_by_vote(peer)) {
-            return Ok(Some(voice));
+            return Ok(Some(voter));
         }
         let unreached = self.is_witness_lost() || *third == ThirdVoter::Node && node.is_none();
         // The third voter may have received the peer's last heartbeat later than this node, so its timeout may end
@@ -99,11 +100,11 @@ impl Cluster {
         };
         Err(match rule {
             _ if peer.is_alive() && (unreached || watched.is_some_and(over)) => StartBlocker::Deaf { node: silent },
-            QuorumRule::Majority if unreached || !self.is_agreed_store() => StartBlocker::NoVote { silent, voice },
+            QuorumRule::Majority if unreached || !self.is_agreed_store() => StartBlocker::NoVote { silent, voter },
             QuorumRule::Majority if node.is_some_and(|third| self.misses_too(third, peer)) => {
                 StartBlocker::AwaitingVote
             }
-            QuorumRule::Majority if watched.is_some_and(over) => StartBlocker::HeardBy { silent, voice },
+            QuorumRule::Majority if watched.is_some_and(over) => StartBlocker::HeardBy { silent, voter },
             QuorumRule::Majority => StartBlocker::AwaitingVote,
             _ => StartBlocker::BetweenRules { silent },
         })

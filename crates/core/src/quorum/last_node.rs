@@ -36,7 +36,8 @@ impl Cluster {
 
     /// The node that this one should promise not to vote against, if any.
     pub(super) fn next_spared(&self) -> Option<NodeIndex> {
-        let (spared, leaves) = (self.quorum.agreed.spares, self.incarnation.is_leaving());
+        let spared = self.quorum.agreed.spares;
+        let leaves = self.incarnation.is_leaving();
         if spared.is_some() {
             let heard_us =
                 |peer: &Peer| Some(self.node_index(&peer.name)) == spared && self.answered_by(peer).is_some();
@@ -56,14 +57,16 @@ impl Cluster {
     /// Accepts a departing peer's promise, only at the moment it arrives. The promise ends when any peer returns, since
     /// that peer may then hold groups.
     pub(super) fn reconcile_last_node(&mut self) {
-        let (me, now) = (Some(self.node_index(&self.settings.me)), Some(self.clock.now));
+        let me = Some(self.node_index(&self.settings.me));
+        let now = Some(self.clock.now);
         let promises = |peer: &Peer| {
             let fresh = peer.heard.last == now && self.answered_by(peer) >= Some(self.clock.now - self.deadtime());
             fresh && self.vote_of(peer).is_some_and(|word| word.spares == me)
         };
         let promised =
             self.knows_promises() && self.quorum.agreed.spares.is_none() && self.peers.values().any(promises);
-        let (before, company) = (self.quorum.overridden, self.peers.values().any(stays));
+        let before = self.quorum.overridden;
+        let company = self.peers.values().any(stays);
         self.quorum.overridden = (before || promised) && !company;
         self.quorum.spared = (self.quorum.spared || promised) && !company && self.is_extended();
         if before && company {

@@ -113,7 +113,8 @@ impl Cluster {
     /// Whether the entry that excludes this node already existed when the store became reachable again. It may be from
     /// an old failover; a live peer would keep creating entries.
     pub(super) fn is_barred_by_old_number(&self) -> bool {
-        let (row, contact) = (&self.quorum.store, &self.quorum.witness);
+        let row = &self.quorum.store;
+        let contact = &self.quorum.witness;
         self.is_extended() && row.barred && contact.steady_since.is_none_or(|since| row.moved <= since)
     }
 
@@ -127,7 +128,8 @@ impl Cluster {
         if heard.any(|at| at > Some(said)) {
             self.quorum.override_requested = None;
         } else if !may_vote && !self.has_witness_voted() && !self.peers.values().any(stays) {
-            (self.quorum.override_requested, self.quorum.overridden) = (None, true);
+            self.quorum.override_requested = None;
+            self.quorum.overridden = true;
         }
     }
 
@@ -140,7 +142,8 @@ impl Cluster {
         if self.clock.stalls.draining {
             return;
         }
-        let (leased, withdraws) = (self.has_lease(), self.update_withdrawal());
+        let leased = self.has_lease();
+        let withdraws = self.update_withdrawal();
         for index in 0..self.groups.len() {
             let group = &self.groups[index];
             // Give up a group that is starting or stopping: a start would add the addresses again, and a stop no longer

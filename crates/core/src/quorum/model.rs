@@ -76,7 +76,9 @@ impl QuorumModelNode {
 
     /// A node that knows only what is on its disk.
     fn started(number: u8, spares: bool, ModelParameters { lease, .. }: ModelParameters) -> QuorumModelNode {
-        let (holds, confirmed, spared) = (false, false, false);
+        let holds = false;
+        let confirmed = false;
+        let spared = false;
         QuorumModelNode {
             holds,
             number,
@@ -101,9 +103,10 @@ impl QuorumModelNode {
         QuorumRule::in_force(number, theirs)
     }
 
-    fn older(self, game @ ModelParameters { lease, timeout: patience, .. }: ModelParameters) -> QuorumModelNode {
-        let (by_node, by_witness) = ((self.by_node + 1).min(lease), (self.by_witness + 1).min(lease));
-        let node = QuorumModelNode { heard: (self.heard + 1).min(patience), by_node, by_witness, ..self };
+    fn older(self, game @ ModelParameters { lease, timeout, .. }: ModelParameters) -> QuorumModelNode {
+        let by_node = (self.by_node + 1).min(lease);
+        let by_witness = (self.by_witness + 1).min(lease);
+        let node = QuorumModelNode { heard: (self.heard + 1).min(timeout), by_node, by_witness, ..self };
         QuorumModelNode { holds: node.holds && node.is_leased(game), ..node }
     }
 
@@ -116,7 +119,8 @@ impl QuorumModelNode {
     fn hear(&mut self, other: QuorumModelNode, second: bool, game: ModelParameters) {
         let lead = (other.number + 4 - self.number) % 4;
         assert!(lead != 2 || game.mistake == Some(QuorumBug::NoTransit), "two steps apart: {self:?} {other:?}");
-        (self.lead, self.heard) = ([0, 1, 0, -1][usize::from(lead)], 0);
+        self.lead = [0, 1, 0, -1][usize::from(lead)];
+        self.heard = 0;
         let knows = other.numbers().1.is_some_and(|known| known % 4 == u64::from(self.number));
         self.confirmed = QuorumRule::of(self.number.into()).is_transition() && (self.confirmed || knows);
         self.spares &= other.heard != 1;
@@ -157,7 +161,8 @@ impl QuorumModelNode {
         me: usize,
         game: ModelParameters,
     ) -> impl Iterator<Item = ([QuorumModelNode; 2], bool)> {
-        let (node, other) = (nodes[me], nodes[1 - me]);
+        let node = nodes[me];
+        let other = nodes[1 - me];
         let crashed = QuorumModelNode::started(node.number, node.spares, game);
         // The node shuts down cleanly, gives up its vote to the peer, and starts again.
         let left = [QuorumModelNode { spares: true, ..crashed }, QuorumModelNode { spared: true, heard: 1, ..other }];
@@ -185,7 +190,9 @@ fn explore<S: Ord + Copy>(
     start: S,
     steps: impl Fn(S, &mut Vec<S>) -> Result<(), BothActive>,
 ) -> Result<BTreeSet<S>, BothActive> {
-    let (mut seen, mut open, mut next) = (BTreeSet::from([start]), VecDeque::from([start]), Vec::new());
+    let mut seen = BTreeSet::from([start]);
+    let mut open = VecDeque::from([start]);
+    let mut next = Vec::new();
     while let Some(state) = open.pop_front() {
         steps(state, &mut next)?;
         next.sort_unstable();

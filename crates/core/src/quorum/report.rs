@@ -167,7 +167,8 @@ impl Cluster {
             return None;
         }
         let third = self.third_voter()?;
-        let (contact, moved) = (&self.quorum.witness, self.quorum.store.moved);
+        let contact = &self.quorum.witness;
+        let moved = self.quorum.store.moved;
         let is_seen = match third {
             ThirdVoter::Node => {
                 let hears =

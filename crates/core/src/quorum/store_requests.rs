@@ -21,7 +21,8 @@ impl Cluster {
     /// Sends the store request that is due. Only one is in progress at a time, so none pile up if the store hangs.
     pub(super) fn send_store_request(&mut self) {
         let Some(ThirdVoter::Store { look_every, .. }) = self.third_voter() else { return };
-        let (row, look_every) = (&self.quorum.store, *look_every);
+        let row = &self.quorum.store;
+        let look_every = *look_every;
         if row.asked.is_some()
             || self.quorum.challenges.asked.is_some()
             || !self.incarnation.hands.up
@@ -106,7 +107,8 @@ impl Cluster {
         let (Some(purpose), Some(asked_at)) = (self.quorum.store.asked.take(), self.quorum.store.asked_at) else {
             return;
         };
-        let (trouble, before) = (answer.as_ref().err().cloned().or(self.slowness(asked_at)), self.quorum.store.clone());
+        let trouble = answer.as_ref().err().cloned().or(self.slowness(asked_at));
+        let before = self.quorum.store.clone();
         let failures = self.quorum.witness.failures;
         self.quorum.witness.failures = match trouble {
             Some(_) if self.is_extended() => failures.saturating_add(1),
@@ -117,7 +119,8 @@ impl Cluster {
         let Ok((newest, made)) = answer else { return };
         self.quorum.witness.answered = Some(asked_at);
         if self.quorum.store.apply_response(purpose, newest, made, self.clock.now) && self.is_agreed_store() {
-            (self.quorum.by_witness, self.quorum.challenges.error) = (Some(asked_at), None);
+            self.quorum.by_witness = Some(asked_at);
+            self.quorum.challenges.error = None;
         }
         let rolled_back = self.quorum.store.rolled_back.filter(|_| before.rolled_back.is_none());
         if rolled_back.is_some() || before.newest.is_some_and(|before| before.identity != newest.identity) {
@@ -142,7 +145,8 @@ impl Cluster {
 
     /// An error message if the request sent at `asked_at` took too long to renew a lease.
     pub(super) fn slowness(&self, asked_at: Moment) -> Option<String> {
-        let (took, within) = (self.clock.now.since(asked_at.max(self.awake_since())), self.store_timeout());
+        let took = self.clock.now.since(asked_at.max(self.awake_since()));
+        let within = self.store_timeout();
         (took > within)
             .then(|| format!("the witness store took {} ms to respond; the limit is {} ms", ms(took), ms(within)))
     }

@@ -45,8 +45,8 @@ pub(super) enum StoreIntent {
 
 impl StoreView {
     /// Whether no lease of the peer can have started within the given time.
-    pub(super) fn is_quiet(&self, patience: Duration, now: Moment) -> bool {
-        self.newest.is_some() && now.since(self.moved) >= patience
+    pub(super) fn is_quiet(&self, timeout: Duration, now: Moment) -> bool {
+        self.newest.is_some() && now.since(self.moved) >= timeout
     }
 
     /// The entry to create for an operation. `taken` means that this node runs groups that failed over from the peer.
@@ -70,7 +70,8 @@ impl StoreView {
     ) -> bool {
         if self.newest.is_some_and(|known| known.identity == newest.identity) && newest.number < self.floor {
             if self.rolled_back.replace(newest.number) != Some(newest.number) {
-                (self.moved, self.won) = (now, false);
+                self.moved = now;
+                self.won = false;
             }
             return false;
         }
@@ -84,7 +85,9 @@ impl StoreView {
             return true;
         }
         if before != Some(newest) {
-            (self.moved, self.barred, self.won) = (now, true, false);
+            self.moved = now;
+            self.barred = true;
+            self.won = false;
         }
         // Never set `barred` for a known entry: once the peer has announced it in a heartbeat, it no longer excludes
         // this node.
@@ -97,7 +100,8 @@ impl StoreView {
     pub(super) fn adopt_announced(&mut self, theirs: StoreHead) {
         if self.newest.is_some_and(|ours| ours.identity == theirs.identity && ours.number <= theirs.number) {
             self.won &= self.newest == Some(theirs);
-            (self.newest, self.barred) = (Some(theirs), false);
+            self.newest = Some(theirs);
+            self.barred = false;
         }
     }
 }

@@ -49,14 +49,16 @@ impl Cluster {
         let Some(peer) = self.partner().filter(|peer| peer.incarnation.beat.is_some()) else { return };
         let is_known = |number: &u64| peer.incarnation.proof.given || self.quorum.peer_number == Some(*number);
         let number = self.vote_of(peer).filter(|_| self.is_extended_peer(peer)).map(|word| word.number);
-        let (number, before) = (number.filter(is_known), self.rule());
+        let number = number.filter(is_known);
+        let before = self.rule();
         self.quorum.peer_number = number;
         self.emit_rule_change(before);
     }
 
     /// Whether both nodes are in the same transition, and the peer has not yet acknowledged our rule number.
     pub(super) fn is_step_unconfirmed(&self) -> bool {
-        let (number, announced) = (self.quorum.agreed.number, self.quorum.announced);
+        let number = self.quorum.agreed.number;
+        let announced = self.quorum.announced;
         let confirmed = |peer: &Peer| announced.is_some_and(|sequence| self.has_acknowledged(peer, sequence));
         let awaits =
             |peer: &Peer| self.vote_of(peer).is_some_and(|word| QuorumRule::awaits_confirmation(number, word.number));
@@ -105,7 +107,9 @@ impl Cluster {
 
     /// The peer, if its heartbeats have reached this node for a deadtime but do not reach the witness daemon.
     pub(super) fn unheard_by_witness(&self) -> Option<&Peer> {
-        let (answer, peer, now) = (self.quorum.witness.extended?, self.partner()?, self.clock.now);
+        let answer = self.quorum.witness.extended?;
+        let peer = self.partner()?;
+        let now = self.clock.now;
         let is_steady = now.since(peer.alive_since()?) > self.deadtime() + self.max_heartbeat_gap()
             && peer.heard.silence.lasting(now) < self.max_heartbeat_gap();
         (is_steady && answer.misses(self.node_index(&peer.name))).then_some(peer)
@@ -132,12 +136,14 @@ impl Cluster {
     }
 
     pub(super) fn reconcile_quorum_rule(&mut self) {
-        let (answers, now) = (self.quorum.witness.answered.is_some() && !self.is_witness_lost(), self.clock.now);
+        let answers = self.quorum.witness.answered.is_some() && !self.is_witness_lost();
+        let now = self.clock.now;
         let missed = |peer: &Peer| {
             peer.heard.last.is_some() && peer.heard.silence.lasting(now) > self.max_heartbeat_gap() + LOST_AFTER / 2
         };
         let apart = self.partner().is_some_and(|peer| peer.presence != PeerPresence::Left && missed(peer));
-        let (apart, contact) = (apart || !self.quorum.withheld.is_empty(), &mut self.quorum.witness);
+        let apart = apart || !self.quorum.withheld.is_empty();
+        let contact = &mut self.quorum.witness;
         contact.apart_at = contact.apart_at.max(apart.then_some(now));
         contact.steady_since = answers.then_some(contact.steady_since.unwrap_or(now));
         let stranger = self.peers.values().find(|peer| self.ignores_quorum(peer));
@@ -146,7 +152,8 @@ impl Cluster {
         {
             // Go straight to `Pair`: that peer ignores the quorum anyway, so a transition would protect nothing.
             self.quorum.agreed.number = self.quorum.agreed.number.next_multiple_of(4);
-            (self.quorum.disk, self.quorum.announced) = (RulePersistence::Unknown, None);
+            self.quorum.disk = RulePersistence::Unknown;
+            self.quorum.announced = None;
             let why = format!("{node} has different witness settings or runs an earlier version");
             self.emit(Event::Rule { rule: QuorumRule::Pair, why });
         }
@@ -174,7 +181,9 @@ impl Cluster {
         let answers = |peer: &Peer| {
             peer.is_alive() && peer.incarnation.proof.given && !peer.incarnation.lags && !peer.is_leaving()
         };
-        let (mut numbers, mut works, mut folder) = ((u64::MAX, 0), self.reaches_witness(), self.quorum.agreed.store);
+        let mut numbers = (u64::MAX, 0);
+        let mut works = self.reaches_witness();
+        let mut folder = self.quorum.agreed.store;
         for peer in self.peers.values() {
             if !answers(peer) {
                 return None;
@@ -211,7 +220,8 @@ impl Cluster {
         }
         let before = self.rule();
         self.quorum.announced.take_if(|_| agreed.number != self.quorum.agreed.number);
-        (self.quorum.disk, self.quorum.agreed) = (RulePersistence::Written, agreed);
+        self.quorum.disk = RulePersistence::Written;
+        self.quorum.agreed = agreed;
         self.emit_rule_change(before);
     }
 
@@ -231,10 +241,10 @@ impl Cluster {
     }
 
     fn emit_rule_change(&mut self, before: QuorumRule) {
-        let (rule, Some(voice)) = (self.rule(), self.third_voter()) else { return };
+        let (rule, Some(voter)) = (self.rule(), self.third_voter()) else { return };
         let why = match rule {
-            QuorumRule::Majority if rule != before => format!("{voice} has a vote"),
-            QuorumRule::Pair if rule != before => format!("{voice} is not usable by every node"),
+            QuorumRule::Majority if rule != before => format!("{voter} has a vote"),
+            QuorumRule::Pair if rule != before => format!("{voter} is not usable by every node"),
             _ => return,
         };
         self.emit(Event::Rule { rule, why });

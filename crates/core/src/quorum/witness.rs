@@ -81,7 +81,8 @@ impl WitnessVoter {
         let MessageBody::Status { beat: Some(beat), deadtime_ms: Some(deadtime_ms), .. } = &message.body else {
             return None;
         };
-        let (number, word) = (message.generation.zip(message.sequence)?, beat.vote?);
+        let number = message.generation.zip(message.sequence)?;
+        let word = beat.vote?;
         let place = self.nodes.iter().position(|node| node.name == message.from)?;
         let deadtime = Duration::from_millis(*deadtime_ms);
         if self.nodes[place].newest.is_none_or(|(newest, ..)| newest < number) {
@@ -157,6 +158,7 @@ fn heartbeat_message(from: &NodeName, number: (Generation, Sequence), deadtime_m
     let version = if beat.copies.is_empty() { BEAT_WITH_VOTE } else { BEAT_WITH_REPLICAS };
     let beat = Some(Arc::new(Beat { version, ..beat }));
     let body = MessageBody::Status { state: NodeState::Active, deadtime_ms, flow_control: false, beat };
-    let (generation, sequence) = (Some(number.0), Some(number.1));
+    let generation = Some(number.0);
+    let sequence = Some(number.1);
     Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }

@@ -159,8 +159,8 @@ mod tests {
     const WEB: ServiceTarget = ServiceTarget::Port(80);
 
     fn proven_on_alpha() -> (ProvenTargets, [NodeName; 2]) {
-        let (mut proven, nodes) =
-            (ProvenTargets::default(), ["alpha", "beta"].map(|name| NodeName::new(name).unwrap()));
+        let mut proven = ProvenTargets::default();
+        let nodes = ["alpha", "beta"].map(|name| NodeName::new(name).unwrap());
         proven
             .learn(&vec![(WEB, ServiceResponse::Open), (ServiceTarget::Port(22), ServiceResponse::Silent)], &nodes[0]);
         (proven, nodes)
@@ -168,7 +168,8 @@ mod tests {
 
     #[test]
     fn only_an_unbroken_run_of_misses_is_a_failure() {
-        let (proven, mut series) = (proven_on_alpha().0, ProbeSeries::default());
+        let proven = proven_on_alpha().0;
+        let mut series = ProbeSeries::default();
         assert_eq!(proven.health(&series.results()), SafeguardHealth::Unknown);
         for _ in 0..2 {
             series.record(WEB, ServiceResponse::Open);
@@ -188,7 +189,8 @@ mod tests {
 
     #[test]
     fn a_port_that_refuses_everywhere_fails_one_start_only() {
-        let ((mut proven, [alpha, beta]), refused) = (proven_on_alpha(), vec![(WEB, ServiceResponse::Refused)]);
+        let (mut proven, [alpha, beta]) = proven_on_alpha();
+        let refused = vec![(WEB, ServiceResponse::Refused)];
         assert_eq!(proven.broken_by_move(&vec![(WEB, ServiceResponse::Silent)], &beta), []);
         proven.learn(&refused, &beta);
         assert_eq!(proven.broken_by_move(&refused, &beta), [(80, alpha.clone())]);

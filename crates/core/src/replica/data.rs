@@ -134,7 +134,8 @@ impl DataState {
             (false, true) => Ordering::Less,
             (false, false) => {
                 let Some((ours, theirs)) = self.position.zip(peer.position) else { return DataComparison::Unknown };
-                let (offset, timeline) = (ours.offset.cmp(&theirs.offset), ours.timeline.cmp(&theirs.timeline));
+                let offset = ours.offset.cmp(&theirs.offset);
+                let timeline = ours.timeline.cmp(&theirs.timeline);
                 if !in_sync && offset.is_ne() && timeline == offset.reverse() {
                     return DataComparison::Diverged;
                 }

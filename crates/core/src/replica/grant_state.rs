@@ -136,7 +136,8 @@ impl GrantState {
     }
 
     pub(crate) fn written(&mut self, record: GrantRecord) {
-        let (inherits, changed) = (record.term == self.next(WriteGrant::Of(self.me)), record.term != self.record.term);
+        let inherits = record.term == self.next(WriteGrant::Of(self.me));
+        let changed = record.term != self.record.term;
         if changed && !inherits {
             self.in_sync = GrantState::booted(self.me, record).in_sync;
         }

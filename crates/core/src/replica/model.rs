@@ -78,7 +78,8 @@ fn agree(
     mistake: Option<GrantBug>,
     next: &mut Vec<GrantModelState>,
 ) {
-    let (standing, other) = (me.standing, NodeIndex(seat.0 ^ 1));
+    let standing = me.standing;
+    let other = NodeIndex(seat.0 ^ 1);
     let mut hasty = standing;
     hasty.in_sync |= mistake == Some(GrantBug::BothFirst);
     let asks = if me.writes() { GrantRequest::AsPrimary } else { GrantRequest::AsStandby };
@@ -153,7 +154,8 @@ fn explore(arbiter: GrantArbiter, mistake: Option<GrantBug>) -> Option<BTreeSet<
         heard: None,
     };
     let mut open = vec![(node(0, DatabaseMode::Both), node(1, DatabaseMode::Follows), GrantTerm::UNKNOWN)];
-    let (mut seen, mut next) = (BTreeSet::from_iter(open.clone()), Vec::new());
+    let mut seen = BTreeSet::from_iter(open.clone());
+    let mut next = Vec::new();
     while let Some((a, b, kept)) = open.pop() {
         for (seat, (me, he)) in [(NodeIndex(0), (a, b)), (NodeIndex(1), (b, a))] {
             if me.mode == DatabaseMode::Alone || me.mode == DatabaseMode::Both && he.mode == DatabaseMode::Follows {

@@ -15,7 +15,9 @@ use crate::status::ReplicationStatus;
 impl Cluster {
     pub(super) fn emit_replica_event(&mut self, index: usize, change: ReplicationChange) {
         let Some((copy, peer)) = self.replica(index) else { return };
-        let (group, node, number) = (&self.groups[index], peer.name.clone(), copy.term().number);
+        let group = &self.groups[index];
+        let node = peer.name.clone();
+        let number = copy.term().number;
         // Every move leaves the replica briefly out of sync. The move has been reported, so raise no alarm.
         let moved = self.clock.now.since(group.explanation.since) < GRANT_RESPONSE_TIMEOUT * 2;
         let change = if change == ReplicationChange::Alone && moved { ReplicationChange::Began } else { change };
@@ -34,7 +36,8 @@ impl Cluster {
             return None;
         }
         let (copy, peer) = self.replica(index)?;
-        let (other, serves) = (&peer.name, peer.holds(self.groups[index].settings.id));
+        let other = &peer.name;
+        let serves = peer.holds(self.groups[index].settings.id);
         if let PromotionDecision::Refused(objection) = self.promotion(index, copy, peer) {
             return Some(objection.explain(peer));
         }
@@ -122,7 +125,8 @@ impl Cluster {
 
     pub(crate) fn replica_status(&self, index: usize) -> Option<ReplicationStatus> {
         let (copy, peer) = self.replica(index)?;
-        let (standing, word) = (&copy.grant, copy.announcement_of(peer));
+        let standing = &copy.grant;
+        let word = copy.announcement_of(peer);
         let agreed = word.is_some_and(|word| word.term == copy.term());
         let frozen = !copy.is_standalone() && self.should_go_standalone(index, copy, peer);
         Some(ReplicationStatus {

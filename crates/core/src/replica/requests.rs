@@ -75,7 +75,8 @@ impl Cluster {
             let (before, Some(&record)) = (copy.grant, records.get(&copy.settings.id)) else { continue };
             if record != before.record {
                 copy.grant.written(record);
-                (copy.changed, copy.answer) = (self.clock.now, None);
+                copy.changed = self.clock.now;
+                copy.answer = None;
                 self.sender.send_now();
             }
             if before.has_grant() && copy.grant.is_stale() {
@@ -88,7 +89,8 @@ impl Cluster {
         if copy.bypasses_grants(peer) {
             return Some(GrantRecord::UNKNOWN);
         }
-        let (standing, holds) = (&copy.grant, self.groups[index].claim_state().is_held());
+        let standing = &copy.grant;
+        let holds = self.groups[index].claim_state().is_held();
         let heard = copy.announcement_of(peer).and_then(|word| standing.on_announcement(word, holds));
         let answered = || copy.answer.and_then(|(mark, line)| standing.on_witness_term(mark, line));
         heard.or_else(answered).or_else(|| match self.needs_grant(index, copy, peer) {
@@ -131,7 +133,8 @@ impl Cluster {
     }
 
     fn acquire_grant(&self, copy: &LocalReplica, peer: &Peer, asks: GrantRequest) -> Option<GrantRecord> {
-        let (standing, last) = (&copy.grant, copy.last_announcement(peer));
+        let standing = &copy.grant;
+        let last = copy.last_announcement(peer);
         let unanswered =
             standing.record.asks != GrantRequest::Nobody && self.clock.due(copy.changed + GRANT_RESPONSE_TIMEOUT);
         let seized = || standing.seize(last.map_or(0, |word| word.term.number));
@@ -176,7 +179,8 @@ impl Cluster {
     /// Returns the record that gives the grant back, once the replicas are in sync. Without an arbiter the primary
     /// keeps the grant, so that a failure of the peer does not block writes.
     fn return_grant(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> Option<GrantRecord> {
-        let (group, arbiter) = (&self.groups[index], self.arbiter(copy));
+        let group = &self.groups[index];
+        let arbiter = self.arbiter(copy);
         let wanted = match group.claim_state() {
             ClaimState::Idle => true,
             ClaimState::Running => {

@@ -72,7 +72,8 @@ impl Cluster {
         let seen = &mut copy.seen;
         seen.facts = Some(*facts);
         let before = if seen.writes == writes { seen.fit } else { None };
-        (seen.writes, seen.fit) = (writes, fit.as_ref().ok().map(|fit| (serial, *fit)).or(before));
+        seen.writes = writes;
+        seen.fit = fit.as_ref().ok().map(|fit| (serial, *fit)).or(before);
         seen.trouble = fit.err();
         if urgent {
             self.sender.send_now();
@@ -96,7 +97,8 @@ impl Cluster {
 
     pub(super) fn update_replica_role(&mut self, index: usize) {
         let Some((copy, peer)) = self.replica(index) else { return };
-        let (role, mut standing) = (self.role(index, copy, peer), copy.grant);
+        let role = self.role(index, copy, peer);
+        let mut standing = copy.grant;
         // A peer that is several terms behind has lost its state, and perhaps its data too.
         let lags = copy.announcement_of(peer).is_some_and(|word| word.term.number + 1 < copy.term().number);
         let both = if copy.seen.writes { role == ReplicaRole::Synchronous } else { self.groups[index].is_free() };
@@ -142,7 +144,8 @@ impl Cluster {
     }
 
     fn role(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> ReplicaRole {
-        let (group, standing) = (&self.groups[index], &copy.grant);
+        let group = &self.groups[index];
+        let standing = &copy.grant;
         if group.is_free() {
             // Rejoin only if the peer reports this replica as out of sync. Otherwise it may give the grant back in the
             // middle of the rejoin.

@@ -166,7 +166,8 @@ impl ProgramCall {
         attend: impl FnOnce(SupervisedProcess, ResultSender<T>) -> F + Send + 'static,
     ) -> Result<T, CallError> {
         let turn = Arc::clone(&turn.0).lock_owned().await;
-        let (program, (tell, told)) = (self.program.display().to_string(), oneshot::channel());
+        let program = self.program.display().to_string();
+        let (tell, told) = oneshot::channel();
         tokio::spawn(async move {
             if let Some((process, tell)) = self.begin(turn, tell).await {
                 attend(process, tell).await;
@@ -183,7 +184,8 @@ impl ProgramCall {
         turn: OwnedMutexGuard<()>,
         mut tell: ResultSender<T>,
     ) -> Option<(SupervisedProcess, ResultSender<T>)> {
-        let (program, deadline) = (self.program.display().to_string(), self.deadline);
+        let program = self.program.display().to_string();
+        let deadline = self.deadline;
         let mut starting = tokio::task::spawn_blocking(move || self.spawn_in_time());
         let error = tokio::select! {
             started = &mut starting => match started.unwrap_or_else(|error| Err(error.into())) {
@@ -216,7 +218,8 @@ impl ProgramCall {
 
     /// Spawns the process, retrying until the timeout while processes, memory or descriptors are exhausted.
     fn spawn_in_time(&self) -> std::io::Result<(Child, Receiver)> {
-        let (begun, full) = (std::time::Instant::now(), [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE]);
+        let begun = std::time::Instant::now();
+        let full = [Errno::AGAIN, Errno::NOMEM, Errno::MFILE, Errno::NFILE];
         loop {
             match self.spawn() {
                 Err(error)
@@ -270,7 +273,8 @@ impl SupervisedProcess {
         ready: impl Future<Output = R>,
         tell: &mut ResultSender<T>,
     ) -> Result<WaitOutcome<R>, CallError> {
-        let (program, mut output) = (self.program.clone(), OutputCapture::default());
+        let program = self.program.clone();
+        let mut output = OutputCapture::default();
         let take = |bytes: &[u8]| {
             output.push(bytes);
             if let Some(tap) = &mut self.tap {

@@ -138,7 +138,8 @@ impl ResourceScript {
             return AgentStatus::Unknown(format!("status is unknown{}", finished.output.error_suffix()));
         }
         let text = finished.output.text();
-        let (says, moves) = (status_output::runs(&text, self.contract), status_output::transition(&text));
+        let says = status_output::runs(&text, self.contract);
+        let moves = status_output::transition(&text);
         let denies = says == Some(false) && moves.is_none() && matches!(code, 1..=3);
         self.stopped_code.store(if denies { code } else { 0 }, Relaxed);
         if let Some(state) = moves {

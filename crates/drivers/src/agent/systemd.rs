@@ -88,7 +88,8 @@ impl SystemdUnit {
                 AgentAction::Start | AgentAction::Status => start::start(&self.bus, &self.name).await,
             }
         };
-        let (word, name) = (action.word(), &self.name);
+        let word = action.word();
+        let name = &self.name;
         if action == AgentAction::Start {
             *self.started_ms.lock() = wall_ms();
         }
@@ -108,16 +109,16 @@ impl SystemdUnit {
         journal::quote(self.bus.root(), &self.name, since_ms).await
     }
 
-    /// Stops the unit. Hung units are killed first and get `patience` to exit, because they ignore SIGTERM and their
+    /// Stops the unit. Hung units are killed first and get `time_limit` to exit, because they ignore SIGTERM and their
     /// stop timeout may be infinite.
-    async fn stop(&self, patience: Duration) -> zbus::Result<Option<ActionFailure>> {
+    async fn stop(&self, time_limit: Duration) -> zbus::Result<Option<ActionFailure>> {
         let hung = self.hung.lock().clone();
         let stop = stop::stop(&self.bus, &self.name);
         let result = if hung.is_empty() {
             stop.await?
         } else {
             stop::kill(&self.bus, &hung).await?;
-            match timeout(patience, stop).await {
+            match timeout(time_limit, stop).await {
                 Ok(result) => {
                     self.hung.lock().clear();
                     result?

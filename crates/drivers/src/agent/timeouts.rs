@@ -31,7 +31,8 @@ impl ActionTimeouts {
         stop: Option<Duration>,
         monitor: Option<Duration>,
     ) -> ActionTimeouts {
-        let (start, stop) = (start.unwrap_or(self.start), stop.unwrap_or(self.stop));
+        let start = start.unwrap_or(self.start);
+        let stop = stop.unwrap_or(self.stop);
         ActionTimeouts { start, stop, monitor: monitor.unwrap_or(self.monitor) }
     }
 
@@ -75,7 +76,8 @@ impl ServiceAgent {
 
     /// Adds advice on raising the timeout to the failure of an action that timed out.
     pub(super) async fn with_timeout_advice(&self, action: AgentAction, why: ActionFailure) -> ActionFailure {
-        let (name, word) = (self.word.split("::").next().unwrap_or_default(), action.word());
+        let name = self.word.split("::").next().unwrap_or_default();
+        let word = action.word();
         let more = action.limit(&self.limits().await).as_secs().max(1) * 2;
         ActionFailure::from(format!(
             "{why}; to raise the timeout, add below the group in haresources: #@ {name}: {word}={more}s"

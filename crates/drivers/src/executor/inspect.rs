@@ -12,7 +12,9 @@ impl GroupRunner {
     /// Queries every member. As in Heartbeat, a script whose status fails is ignored. An OCF agent whose monitor fails
     /// is treated as possibly running.
     pub async fn inspect(&self) -> GroupCondition {
-        let (mut running, mut stopped, mut unknown) = (0, 0, 0);
+        let mut running = 0;
+        let mut stopped = 0;
+        let mut unknown = 0;
         // Warm services run on every node, so they do not show which node is active.
         for (at, member) in self.members.iter().enumerate().filter(|(_, member)| !member.is_warm()) {
             match self.state(member).await {

@@ -67,7 +67,8 @@ pub fn of_group(
     around: &ExecutorOptions,
     copies: Option<&GroupReplicas>,
 ) -> Vec<GroupMember> {
-    let (me, usual) = (configuration.core.me.as_str(), &configuration.watching);
+    let me = configuration.core.me.as_str();
+    let usual = &configuration.watching;
     let settings = configuration.core.groups.iter().find(|settings| settings.id == group.id);
     let retries = settings.map(|settings| settings.retries).unwrap_or_default();
     let one = |resource: &Resource| match (&resource.kind, ServiceAgent::new(resource, &group.key, environment, bus)) {

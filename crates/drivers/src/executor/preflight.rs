@@ -71,8 +71,9 @@ pub(super) async fn repeat(runners: Vec<Arc<GroupRunner>>) {
 
 /// Checks everything once, without a daemon. Returns a sentence for each problem.
 pub async fn once(configuration: &Configuration) -> Vec<String> {
-    let (environment, bus, core) =
-        (Arc::new(ScriptEnvironment::new(configuration)), SystemdBus::default(), &configuration.core);
+    let environment = Arc::new(ScriptEnvironment::new(configuration));
+    let bus = SystemdBus::default();
+    let core = &configuration.core;
     let may_run_here =
         |group: &&ResourceGroup| core.groups.iter().any(|its| its.id == group.id && its.nodes.contains(&core.me));
     let labels = systole_config::labels(&configuration.groups);
@@ -103,7 +104,8 @@ async fn service_problem(group: &str, before: &[GroupMember], agent: &ServiceAge
             member => missing.add(&member.words()),
         }
     }
-    let (what, why) = (format!("{} of {group}", agent.public_name()), agent.preflight(&missing).await.err()?);
+    let what = format!("{} of {group}", agent.public_name());
+    let why = agent.preflight(&missing).await.err()?;
     Some(if held {
         format!("{what} is running, but would fail to restart: {why}")
     } else {
@@ -114,7 +116,8 @@ async fn service_problem(group: &str, before: &[GroupMember], agent: &ServiceAge
 /// The reason why the kernel would refuse one of the addresses. A missing interface or carrier is reported by the group's fitness.
 pub fn address_problem(specs: &[AddressSpec]) -> Option<Ipv6Unavailable> {
     specs.iter().filter(|spec| spec.ip.is_ipv6()).find_map(|spec| {
-        let (ip, snapshot) = (spec.ip, kernel::recent().ok()?);
+        let ip = spec.ip;
+        let snapshot = kernel::recent().ok()?;
         let name = &snapshot.interface(snapshot.place(spec).ok()?.index)?.name;
         match std::fs::read_to_string(format!("/proc/sys/net/ipv6/conf/{name}/disable_ipv6")) {
             Ok(value) if value.trim() != "0" => Some(Ipv6Unavailable::Disabled { ip, interface: name.clone() }),

@@ -47,7 +47,8 @@ impl GroupsFile {
 
     /// Writes both files.
     pub(super) fn write(&self) -> std::io::Result<()> {
-        let (mut groups, mut gone) = (self.groups.clone(), Vec::new());
+        let mut groups = self.groups.clone();
+        let mut gone = Vec::new();
         for ending in self.ending.lock().iter() {
             match groups.iter_mut().find(|group| group.id == ending.id) {
                 Some(group) => group.resources.extend(ending.resources.iter().cloned()),

@@ -125,13 +125,15 @@ impl GroupRunner {
         shared: Arc<ExecutorContext>,
         pair: bool,
     ) -> GroupRunner {
-        let (turn, memory) = (ProcessLock::default(), Locked::default());
+        let turn = ProcessLock::default();
+        let memory = Locked::default();
         let mut services = members.iter().filter(|member| matches!(member, GroupMember::Agent(_))).peekable();
         // Draining needs every service to be warm. Otherwise it would only delay the start on the peer.
         let possible = pair && services.peek().is_some() && services.all(GroupMember::is_warm);
         let handover =
             possible.then(|| Handover::new(group.id, shared.network.probes.clone(), shared.network.filter.clone()));
-        let (commons, disks) = (shared.commons.among(group, &members), shared_services::disks(group, &members));
+        let commons = shared.commons.among(group, &members);
+        let disks = shared_services::disks(group, &members);
         GroupRunner {
             id: group.id,
             key: group.key.clone(),
@@ -158,7 +160,8 @@ impl GroupRunner {
             return JobOutcome::Cancelled;
         }
         let Some(handover) = &self.handover else { return self.dispatch(kind, order).await };
-        let (specs, warn) = (self.specs(), |text| self.log(LogLevel::Warn, format!("{}: {text}", self.key)));
+        let specs = self.specs();
+        let warn = |text| self.log(LogLevel::Warn, format!("{}: {text}", self.key));
         match (kind, with) {
             (JobKind::Start, Some(from)) => handover.begin_forwarding(&specs, from, warn).await,
             (JobKind::Start, None) => handover.clear_for_failover(self.is_held()),
@@ -310,7 +313,8 @@ impl GroupRunner {
 
     /// Probes whether another host has the group's addresses, and whether its web server responds.
     pub async fn probe(&self, span: Duration) -> ArpProbeResult {
-        let (probes, specs) = (&self.shared.network.probes, self.specs());
+        let probes = &self.shared.network.probes;
+        let specs = self.specs();
         match self.web_port().await {
             Some(port) => probes.probe_with_service(&specs, span, |ip| service::answers(ip, port, span)).await,
             None => probes.probe(&specs, span).await.for_core(None),
@@ -359,7 +363,8 @@ impl GroupRunner {
         let task = Task::spawn(async move {
             let (at, why) = monitor::group(&runner).await;
             let now = Instant::now();
-            (runner.memory().failed, runner.memory().failed_at) = (Some(at), Some(now));
+            runner.memory().failed = Some(at);
+            runner.memory().failed_at = Some(now);
             runner.shared.failed(runner.id, why);
         });
         self.memory().watching = Some(task);
@@ -388,9 +393,11 @@ impl GroupRunner {
 
     /// Repeats the announcements of all addresses of the group until [`GroupRunner::stop_announcing`].
     pub fn start_announcing(&self) {
-        let (specs, mut memory) = (self.specs(), self.memory());
+        let specs = self.specs();
+        let mut memory = self.memory();
         if !specs.is_empty() {
-            (memory.adopted, memory.announcing) = (false, Some(self.shared.network.keep_announcing(specs)));
+            memory.adopted = false;
+            memory.announcing = Some(self.shared.network.keep_announcing(specs));
         }
     }
 

@@ -54,7 +54,8 @@ impl SharedServices {
         let several = found.into_iter().filter(|(_, (_, groups))| *groups > 1);
         let common = |resources: &[&Resource]| {
             let best = resources.iter().min_by_key(|resource| detection_rank(&resource.kind))?;
-            let (kind, arguments) = (best.kind.clone(), best.arguments.clone());
+            let kind = best.kind.clone();
+            let arguments = best.arguments.clone();
             Some(Arc::new(SharedService { kind, arguments, turn: Arc::default(), known: Locked::default() }))
         };
         SharedServices(several.filter_map(|(identity, (resources, _))| Some((identity, common(&resources)?))).collect())
@@ -69,7 +70,8 @@ impl SharedServices {
         let mut group = group.clone();
         for resource in &mut group.resources {
             if let Some(common) = self.get(resource).cloned() {
-                (resource.kind, resource.arguments) = (common.kind.clone(), common.arguments.clone());
+                resource.kind = common.kind.clone();
+                resource.arguments = common.arguments.clone();
             }
         }
         group
@@ -147,7 +149,8 @@ impl SharedServiceGuard {
 impl Drop for SharedServiceGuard {
     /// Keeps the service locked until the processes of a cancelled job have exited.
     fn drop(&mut self) {
-        let (guard, processes) = (self.guard.take(), self.processes.clone());
+        let guard = self.guard.take();
+        let processes = self.processes.clone();
         if let (Some(guard), Ok(runtime)) = (guard, tokio::runtime::Handle::try_current()) {
             runtime.spawn(async move {
                 processes.wait().await;
@@ -204,8 +207,9 @@ impl GroupRunner {
     pub fn learn_of_others(&self, at: usize) {
         for (runner, place) in self.sharers(at) {
             let theirs = runner.memory();
-            let (started, up, left) =
-                (theirs.started.contains(&place), theirs.up.contains(&place), theirs.left.get(&place).cloned());
+            let started = theirs.started.contains(&place);
+            let up = theirs.up.contains(&place);
+            let left = theirs.left.get(&place).cloned();
             drop(theirs);
             let mut ours = self.memory();
             ours.started.extend(started.then_some(at));

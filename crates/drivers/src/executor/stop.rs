@@ -186,8 +186,10 @@ impl GroupRunner {
         };
         let begun = Instant::now();
         // One attempt may use the whole timeout, but quick failures are not retried for that long.
-        let (end, last) = (begun + limit, begun + limit.min(RETRY_WINDOW));
-        let (mut pauses, mut before) = (pauses(), None);
+        let end = begun + limit;
+        let last = begun + limit.min(RETRY_WINDOW);
+        let mut pauses = pauses();
+        let mut before = None;
         self.log(LogLevel::Info, format!("Running {}", agent.command(AgentAction::Stop)));
         loop {
             let result = agent.stop(end.saturating_duration_since(Instant::now()), &self.turn).await;

@@ -52,7 +52,8 @@ pub enum DevicePoll {
 impl DeviceHealth {
     /// Creates the state for a device. `number` is its position among the node's devices, from 1.
     pub fn new(node: &NodeName, number: usize, switch: &FenceDriver) -> DeviceHealth {
-        let (device, pretends) = (switch.to_string(), switch.pretends());
+        let device = switch.to_string();
+        let pretends = switch.pretends();
         let known = FenceDeviceStatus {
             node: node.clone(),
             number,
@@ -77,7 +78,8 @@ impl DeviceHealth {
 
     /// Returns the status, or `None` if the device is for another node.
     pub fn status(&self) -> Option<FenceDeviceStatus> {
-        let (tested_ms, switched) = (self.good.map(|at| ms(at.elapsed())), self.switch_test.is_passed());
+        let tested_ms = self.good.map(|at| ms(at.elapsed()));
+        let switched = self.switch_test.is_passed();
         (!self.spare).then(|| FenceDeviceStatus { tested_ms, switched, fails: self.failure(), ..self.known.clone() })
     }
 
@@ -94,7 +96,8 @@ impl DeviceHealth {
 
     /// Returns the finding about this device, or its resolution.
     pub fn report(&self) -> TaskReport {
-        let (about, FenceDeviceStatus { node, device, .. }) = (self.about(), &self.known);
+        let about = self.about();
+        let FenceDeviceStatus { node, device, .. } = &self.known;
         let Some(why) = self.failure() else { return TaskReport::Resolved(about) };
         let stop = if why.ends_with('?') { "" } else { "." };
         let text = format!("the {about} ({device}) does not work: {why}{stop} Test it with: systole fence test {node}");
@@ -121,7 +124,9 @@ impl DeviceHealth {
             // A node that really is off does not restore trust in the device.
             DevicePoll::Answered(PowerState::Off) if self.lies => {}
             DevicePoll::Answered(power) => {
-                (self.failing_since, self.lies, self.known.fails) = (None, false, None);
+                self.failing_since = None;
+                self.lies = false;
+                self.known.fails = None;
                 self.good = if power == PowerState::Off { self.good } else { Some(Instant::now()) };
             }
         }
@@ -130,7 +135,8 @@ impl DeviceHealth {
     /// Records an attempt to switch the node off, with the cause if it has failed.
     pub fn record_attempt(&mut self, failure: Option<&String>) {
         if (failure.is_none() || self.attempt == FenceAttempt::FailedThenAnswered) && self.refusal.as_ref() != failure {
-            (self.refusal, self.refusal_unsaved) = (failure.cloned(), true);
+            self.refusal = failure.cloned();
+            self.refusal_unsaved = true;
         }
         self.attempt = if failure.is_some() { FenceAttempt::Failed } else { FenceAttempt::NotFailed };
     }

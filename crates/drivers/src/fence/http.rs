@@ -44,7 +44,8 @@ impl HttpFence {
             }
             Ok::<_, FenceError>(options)
         };
-        let (off, on) = (request("off", &http.off)?, http.on.as_ref().map(|on| request("on", on)).transpose()?);
+        let off = request("off", &http.off)?;
+        let on = http.on.as_ref().map(|on| request("on", on)).transpose()?;
         Ok(HttpFence { off, on, is, expect: http.expect.clone(), expect_on: http.expect_on.clone(), deadline, secrets })
     }
 
@@ -75,7 +76,8 @@ impl HttpFence {
 
     async fn switch(&self, name: &'static str, request: &str, wanted: PowerState) -> Result<(), FenceError> {
         // Give up before the deadline, so that the error is more specific than a timeout.
-        let (end, mut pause) = (Instant::now() + self.deadline.mul_f32(0.8), PAUSES[0]);
+        let end = Instant::now() + self.deadline.mul_f32(0.8);
+        let mut pause = PAUSES[0];
         // Check the state even after a refusal: cloud APIs refuse to stop a stopped instance.
         let refused = self.call(name, request).await?.err();
         loop {
@@ -145,7 +147,8 @@ fn common(http: &HttpFenceConfig, secrets: &mut Secrets) -> Result<String, Fence
 
 /// Searches for whole words, ignoring case and whitespace: `off` matches neither `power_off_delay` nor `offline`.
 fn contains_words(answer: &str, expected: &str) -> bool {
-    let (answer, expected) = (pieces(answer), pieces(expected));
+    let answer = pieces(answer);
+    let expected = pieces(expected);
     !expected.is_empty() && answer.windows(expected.len()).any(|there| there == expected)
 }
 

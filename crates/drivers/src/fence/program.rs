@@ -44,7 +44,9 @@ async fn supervise(program: &Path, arguments: &[&str], input: &str) -> io::Resul
         // If the program exits without reading, its own message explains why.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
-    let (mut output, mut buffer, mut open) = (OutputCapture::default(), vec![0; 64 * 1024], true);
+    let mut output = OutputCapture::default();
+    let mut buffer = vec![0; 64 * 1024];
+    let mut open = true;
     // Wait for the exit, not for end of file: a leftover ssh may keep the pipe open for ever.
     let status = loop {
         tokio::select! {

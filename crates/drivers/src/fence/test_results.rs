@@ -60,14 +60,16 @@ impl FenceTestMonitor {
         let state_dir = self.state_dir.clone();
         if let Ok(Some(results)) = tokio::task::spawn_blocking(move || fences::read(&state_dir)).await {
             for MonitoredDevice { fingerprint, evidence, .. } in &self.devices {
-                let (result, mut evidence) = (results.get(fingerprint).cloned().unwrap_or_default(), evidence.lock());
+                let result = results.get(fingerprint).cloned().unwrap_or_default();
+                let mut evidence = evidence.lock();
                 let refusal = if evidence.refusal_unsaved {
                     evidence.refusal.clone()
                 } else {
                     fences::refusal(&results, fingerprint)
                 };
                 if (&evidence.switch_test, &evidence.refusal) != (&result, &refusal) {
-                    (evidence.switch_test, evidence.refusal) = (result, refusal);
+                    evidence.switch_test = result;
+                    evidence.refusal = refusal;
                     let _ = self.reports.send(evidence.report());
                 }
             }
@@ -84,8 +86,9 @@ impl FenceTestMonitor {
             if !std::mem::take(&mut evidence.lock().refusal_unsaved) {
                 continue;
             }
-            let (state_dir, fingerprint, why) =
-                (self.state_dir.clone(), fingerprint.clone(), evidence.lock().refusal.clone());
+            let state_dir = self.state_dir.clone();
+            let fingerprint = fingerprint.clone();
+            let why = evidence.lock().refusal.clone();
             let saved =
                 tokio::task::spawn_blocking(move || fences::record_refusal(&state_dir, &fingerprint, why)).await;
             evidence.lock().refusal_unsaved |= !matches!(saved, Ok(Ok(())));
@@ -95,8 +98,8 @@ impl FenceTestMonitor {
     /// Explains why a test is required, if it is. A passed test also excuses two identical fence lines, because one
     /// address may lead to a different device from each node.
     fn missing_test(&self) -> Option<String> {
-        let (node, is_unproven) =
-            (&self.node, |device: &MonitoredDevice| !device.evidence.lock().switch_test.is_passed());
+        let node = &self.node;
+        let is_unproven = |device: &MonitoredDevice| !device.evidence.lock().switch_test.is_passed();
         if let Some(other) = self.devices.iter().filter(|it| is_unproven(it)).find_map(|it| it.also_for.as_ref()) {
             return Some(format!(
                 "the fence lines of {other} and {node} name the same plug, so one would power off the wrong \

@@ -52,13 +52,16 @@ struct Plug {
 
 /// Starts a plug and returns it with its ha.cf line.
 async fn plug() -> (Locked<Plug>, String) {
-    let (listener, plug) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Locked::new(Plug::default()));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let plug = Locked::new(Plug::default());
     let at = format!("http://{}", listener.local_addr().unwrap());
     let line = format!("#@ fence beta http off={at}/off?key=hunter2 on={at}/on is={at}/is expect=OFF");
-    let (served, mut hanging) = (plug.clone(), Vec::new());
+    let served = plug.clone();
+    let mut hanging = Vec::new();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut call) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut call = String::new();
             while stream.read_line(&mut call).await.unwrap_or(0) > 2 {}
             let length = call.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
             let _ = (&mut stream).take(length.unwrap_or(0)).read_to_string(&mut call).await;
@@ -101,11 +104,13 @@ struct FenceFixture {
 
 impl FenceFixture {
     fn new(lines: &str, every: Duration) -> FenceFixture {
-        let ((asker, mut requests), (reporter, reports), heard) = (channel(4), unbounded_channel(), Locked::new(false));
+        let (asker, mut requests) = channel(4);
+        let (reporter, reports) = unbounded_channel();
+        let heard = Locked::new(false);
         let pace = FenceTiming { every, again: SHORT, overdue: LONG, beat: SHORT, rest: SHORT };
         let state_dir = tempfile::tempdir().unwrap();
-        let (fences, hears) =
-            (FenceManager::paced(&with(lines), state_dir.path(), &asker, &reporter, pace), heard.clone());
+        let fences = FenceManager::paced(&with(lines), state_dir.path(), &asker, &reporter, pace);
+        let hears = heard.clone();
         tokio::spawn(async move {
             while let Some(HeartRequest { reply, .. }) = requests.recv().await {
                 let mut status = systole_protocol::samples::status();
@@ -195,7 +200,8 @@ async fn only_expected_text_in_a_2xx_response_confirms_fencing() {
 
 #[tokio::test]
 async fn the_next_device_is_tried_unless_the_node_is_heard_again() {
-    let ((dark, first), (good, second)) = (plug().await, plug().await);
+    let (dark, first) = plug().await;
+    let (good, second) = plug().await;
     dark.lock().says = Some("503 Dark\r\n\r\n");
     let mut node = FenceFixture::new(&format!("{first}\n{second}"), LONG);
     *node.heard.lock() = true;
@@ -258,7 +264,8 @@ async fn a_question_does_not_wait_for_a_test_that_hangs() {
 
 #[tokio::test]
 async fn a_node_without_a_device_is_answered_with_no() {
-    let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
+    let (asker, _) = channel(1);
+    let (reporter, mut reports) = unbounded_channel();
     FenceManager::start(&configuration(vec![]), Path::new("/nonexistent"), &asker, &reporter).request(beta(), true);
     assert!(matches!(
         reports.try_recv(),
@@ -268,7 +275,8 @@ async fn a_node_without_a_device_is_answered_with_no() {
 
 #[tokio::test]
 async fn method_body_and_secrets_reach_the_server_and_files_are_read_at_each_use() {
-    let ((plug, line), room) = (plug().await, tempfile::tempdir().unwrap());
+    let (plug, line) = plug().await;
+    let room = tempfile::tempdir().unwrap();
     let file = room.path().join("token");
     let more = format!("method=put off-body='{{\"to\": \"a\\\\b\"}}' header=\"X-Rack: 7 a\" token=@{}", file.display());
     let device = switch(&format!("{line} {more}"));

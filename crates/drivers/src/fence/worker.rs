@@ -42,7 +42,8 @@ pub struct FenceTiming {
 impl FenceTiming {
     /// Derives the intervals from `keepalive` and `deadtime`.
     pub fn of(timing: &Timing) -> FenceTiming {
-        let (every, beat) = (timing.deadtime().max(SHORTEST_PAUSE), 2 * timing.keepalive() + Duration::from_secs(1));
+        let every = timing.deadtime().max(SHORTEST_PAUSE);
+        let beat = 2 * timing.keepalive() + Duration::from_secs(1);
         FenceTiming {
             every,
             again: (every / 2).min(Duration::from_secs(3)),
@@ -83,14 +84,16 @@ impl FenceWorker {
     pub async fn serve(mut self, switch_tests: FenceTestMonitor, mut questions: Receiver<bool>) {
         // A state directory that hangs must not prevent fencing.
         let _ = timeout(STATUS_WITHIN, switch_tests.refresh()).await;
-        let (mut test_at, mut again) = (Instant::now(), self.pace.again);
+        let mut test_at = Instant::now();
+        let mut again = self.pace.again;
         let _following = Task::spawn(async move {
             loop {
                 sleep(again).await;
                 switch_tests.refresh().await;
             }
         });
-        let (mut overdue, mut took_before) = (FIRST_OVERDUE, Duration::ZERO);
+        let mut overdue = FIRST_OVERDUE;
+        let mut took_before = Duration::ZERO;
         loop {
             let test = async {
                 sleep_until(test_at).await;
@@ -112,7 +115,8 @@ impl FenceWorker {
                         // A single slow answer does not make a slow device.
                         test_at = Instant::now() + self.pause_after(took.min(took_before));
                         overdue = (self.pause_after(took) * 3 / 4).max(2 * took);
-                        (took_before, again) = (took, self.pace.again);
+                        took_before = took;
+                        again = self.pace.again;
                     }
                     None => (test_at, again) = (begun + again, (2 * again).min(LONGEST_RETRY)),
                 },
@@ -127,7 +131,8 @@ impl FenceWorker {
 
     /// Tries the devices in order until one confirms that the node is off.
     async fn is_off(&mut self, shoot: bool) -> Result<(), FenceError> {
-        let (mut whys, begun) = (Vec::new(), Instant::now());
+        let mut whys = Vec::new();
+        let begun = Instant::now();
         for at in 0..self.devices.len() {
             // The node may have recovered, since the previous devices may have taken a minute.
             if shoot && !whys.is_empty() && self.was_heard_since(begun).await {
@@ -176,7 +181,8 @@ impl FenceWorker {
     async fn switch_on(&mut self) {
         self.on_at = None;
         for at in std::mem::take(&mut self.shot).into_iter().rev() {
-            let (node, (switch, _)) = (&self.node, &self.devices[at]);
+            let node = &self.node;
+            let (switch, _) = &self.devices[at];
             match switch.on().await {
                 Ok(said) => self.note(LogLevel::Notice, format!("{node} {said} ({switch})")),
                 Err(why) => self.note(
@@ -189,7 +195,8 @@ impl FenceWorker {
 
     /// Polls all devices without switching. Returns the total duration if all are healthy.
     async fn poll_devices(&self, overdue: Duration) -> Option<Duration> {
-        let (mut polls, mut took) = (Vec::new(), Duration::ZERO);
+        let mut polls = Vec::new();
+        let mut took = Duration::ZERO;
         for (switch, evidence) in &self.devices {
             let begun = Instant::now();
             let power = self.request_status(switch, evidence, overdue).await;
@@ -235,7 +242,8 @@ impl FenceWorker {
     }
 
     async fn was_heard_since(&self, from: Instant) -> bool {
-        let ((reply, status), span) = (oneshot::channel(), ms(from.elapsed()));
+        let (reply, status) = oneshot::channel();
+        let span = ms(from.elapsed());
         let _ = self.asker.try_send(HeartRequest { ask: ClusterRequest::Status, who: "the fence".to_owned(), reply });
         let Ok(Ok(ClusterResponse::Status(status))) = timeout(STATUS_WITHIN, status).await else { return false };
         status.nodes.iter().any(|node| node.name == self.node && node.last_beat_ms.is_some_and(|age| age < span))

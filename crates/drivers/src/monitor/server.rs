@@ -16,14 +16,15 @@ pub const SILENT: Duration = Duration::from_secs(120);
 /// Returns the failure, or `None` if the server responds or this node stalled.
 ///
 /// The kernel accepts connections even for a frozen server, so during a slow request this checks whether the server's
-/// processes get scheduled. If they do, the server has `patience` to respond.
+/// processes get scheduled. If they do, the server has `time_limit` to respond.
 pub async fn fault(
     question: &ServiceHealthCheck,
     at: SocketAddr,
     deadline: Duration,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Option<HealthCheckError> {
-    let (from, turn) = (Instant::now(), ProcessLock::default());
+    let from = Instant::now();
+    let turn = ProcessLock::default();
     let mut asked = Box::pin(question.run(deadline, &turn));
     let mut turns = None;
     loop {
@@ -46,7 +47,7 @@ pub async fn fault(
         if before.is_some() && before == turns {
             return Some(HealthCheckError::Frozen { target: question.to_string(), seconds });
         }
-        if from.elapsed() >= patience.max(deadline) {
+        if from.elapsed() >= time_limit.max(deadline) {
             return Some(HealthCheckError::Unresponsive { target: question.to_string(), seconds });
         }
     }

@@ -159,8 +159,8 @@ impl ApacheDriver {
             let _ = rustix::process::pidfd_send_signal(&handle, Signal::TERM);
             // A process paused by SIGSTOP handles SIGTERM only after SIGCONT.
             let _ = rustix::process::kill_process_group(pid, Signal::CONT);
-            let patience = within.saturating_sub(FOR_KILL).max(within / 2);
-            if !ended(handle, patience).await {
+            let timeout = within.saturating_sub(FOR_KILL).max(within / 2);
+            if !ended(handle, timeout).await {
                 let _ = rustix::process::kill_process_group(pid, Signal::KILL);
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }

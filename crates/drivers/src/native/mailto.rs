@@ -102,8 +102,10 @@ impl MailTo {
             _ => return,
         }
         let message = self.message(occasion);
-        let (mailer, recipients) = (self.mailer.clone(), self.recipients.clone());
-        let (warned, to) = (Arc::clone(&self.warned), self.recipients.join(","));
+        let mailer = self.mailer.clone();
+        let recipients = self.recipients.clone();
+        let warned = Arc::clone(&self.warned);
+        let to = self.recipients.join(",");
         tokio::spawn(async move {
             let result = match message {
                 Ok(message) => tokio::time::timeout(LIMIT, submit(&mailer, message, recipients)).await,
@@ -119,7 +121,8 @@ impl MailTo {
 
     /// Counts one notification, and returns the total within the rate limit's window.
     fn count_one(&self) -> usize {
-        let (now, mut lately) = (Instant::now(), self.lately.lock().unwrap_or_else(PoisonError::into_inner));
+        let now = Instant::now();
+        let mut lately = self.lately.lock().unwrap_or_else(PoisonError::into_inner);
         let count = lately.count(now, WINDOW) + 1;
         lately.admit(now, (NOTIFICATIONS_MAX + 1, WINDOW));
         count

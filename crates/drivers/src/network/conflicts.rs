@@ -33,20 +33,20 @@ const ASK_CLAIMED: Duration = Duration::from_secs(10);
 pub async fn watch(addresses: Locked<HeldAddresses>, services: Arc<BTreeSet<IpAddr>>, ping_nodes: Vec<String>) {
     let claims = Locked::<ConflictTracker>::default();
     let _pings = Task::spawn(reachability::watch(addresses.clone(), claims.clone(), ping_nodes));
-    let mut rivals = ConflictDetector { services, ..ConflictDetector::default() };
+    let mut conflicts = ConflictDetector { services, ..ConflictDetector::default() };
     loop {
-        rivals.each_second(&addresses.lock(), &mut claims.lock());
+        conflicts.each_second(&addresses.lock(), &mut claims.lock());
         let mut tick = std::pin::pin!(tick::next());
         loop {
             let arrived = std::future::poll_fn(|context| {
-                if rivals.listeners.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
+                if conflicts.listeners.iter().any(|ear| ear.arrivals.poll(context).is_ready()) {
                     Poll::Ready(())
                 } else {
                     Poll::Pending
                 }
             });
             tokio::select! {
-                () = arrived => rivals.listeners.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
+                () = arrived => conflicts.listeners.iter_mut().for_each(|ear| ear.listen(&mut addresses.lock(), &mut claims.lock())),
                 () = &mut tick => break,
             }
             // Yield, so that a flood of frames cannot starve other tasks.
@@ -70,7 +70,8 @@ struct ConflictDetector {
 
 impl ConflictDetector {
     fn each_second(&mut self, addresses: &HeldAddresses, claims: &mut ConflictTracker) {
-        let (reporter, now) = (&addresses.reporter, tick::now());
+        let reporter = &addresses.reporter;
+        let now = tick::now();
         self.seconds = self.seconds.wrapping_add(1);
         if !addresses.held.keys().eq(&self.held) || self.seconds.is_multiple_of(REFIT) {
             self.held = addresses.held.keys().copied().collect();
@@ -89,11 +90,11 @@ impl ConflictDetector {
             .reconcile(now, kernel::interface_name)
             .into_iter()
             .for_each(|event| reporter.send(TaskReport::Event(event)));
-        let rivals = claims.conflicts(now);
-        if std::mem::replace(&mut self.any_reported, !rivals.is_empty()) || self.any_reported {
+        let conflicts = claims.conflicts(now);
+        if std::mem::replace(&mut self.any_reported, !conflicts.is_empty()) || self.any_reported {
             reporter.send(TaskReport::Listed(
                 FindingSource::AddressConflicts,
-                rivals.into_iter().map(FindingDetail::AddressConflict).collect(),
+                conflicts.into_iter().map(FindingDetail::AddressConflict).collect(),
             ));
         }
     }
@@ -103,7 +104,8 @@ impl ConflictDetector {
         let snapshot = if self.held.is_empty() { NetworkSnapshot::default() } else { kernel::snapshot()? };
         let segments = snapshot.segments(&snapshot.find_all(addresses.specs()))?;
         let is_service = |ip: &IpAddr| self.services.contains(ip) || addresses.held.contains_key(ip);
-        let (mut before, mut fitted) = (std::mem::take(&mut self.listeners), Ok(()));
+        let mut before = std::mem::take(&mut self.listeners);
+        let mut fitted = Ok(());
         for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
             let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
             same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
@@ -147,7 +149,8 @@ impl ConflictListener {
     }
 
     fn listen(&mut self, addresses: &mut HeldAddresses, claims: &mut ConflictTracker) {
-        let (index, now) = (self.asker.segment.interface.index, tick::now());
+        let index = self.asker.segment.interface.index;
+        let now = tick::now();
         for heard in self.asker.claims() {
             let is_ours = addresses.held.contains_key(&heard.ip) && addresses.leases.is_valid(heard.ip);
             if self.asker.decoys.contains(&heard.ip) {
@@ -160,11 +163,13 @@ impl ConflictListener {
 
     /// Sends the due probes, as far as the rate limit allows.
     fn ask(&mut self, claims: &ConflictTracker, now: Instant) {
-        let (ips, decoys) = (&self.asker.segment.ips, &self.asker.decoys);
+        let ips = &self.asker.segment.ips;
+        let decoys = &self.asker.decoys;
         let passed = |since: Option<Instant>, pause| since.is_none_or(|at| now.duration_since(at) >= pause);
         if self.due.is_empty() && passed(self.asked_all, ASK_ALL) {
             self.due = ips.iter().chain(decoys).copied().collect();
-            (self.asked_all, self.asked_claimed) = (Some(now), Some(now));
+            self.asked_all = Some(now);
+            self.asked_claimed = Some(now);
         }
         let claimed: Vec<IpAddr> = ips.iter().copied().filter(|ip| claims.is_claimed(*ip)).collect();
         if !claimed.is_empty() && passed(self.asked_claimed, ASK_CLAIMED) {

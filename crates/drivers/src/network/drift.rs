@@ -38,7 +38,8 @@ impl AddressDrift {
         wanted: impl Iterator<Item = (&'a AddressSpec, DesiredPresence)>,
         present: &NetworkSnapshot,
     ) -> AddressDrift {
-        let (mut drift, mut held) = (AddressDrift::default(), Vec::new());
+        let mut drift = AddressDrift::default();
+        let mut held = Vec::new();
         for (spec, want) in wanted {
             held.extend((want != DesiredPresence::Elsewhere).then_some(spec.ip));
             let kind = match (want, present.has(spec)) {
@@ -72,8 +73,13 @@ mod tests {
 
     fn on(network: u8, host: u8) -> AssignedAddress {
         let ip = [10, network, 0, host].into();
-        let (label, broadcast, valid_s) = (None, None, None);
-        let (secondary, tentative, dad_failed, routeless) = (true, false, false, false);
+        let label = None;
+        let broadcast = None;
+        let valid_s = None;
+        let secondary = true;
+        let tentative = false;
+        let dad_failed = false;
+        let routeless = false;
         AssignedAddress {
             index: 2,
             ip,

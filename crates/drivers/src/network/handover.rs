@@ -195,7 +195,8 @@ impl Handover {
         }
         // If `nft` was stopped halfway, the kernel may still make the newest table.
         names.push(self.table(state.number));
-        let (turn, filter) = (state.turn.clone(), self.filter.clone());
+        let turn = state.turn.clone();
+        let filter = self.filter.clone();
         Some(tokio::spawn(async move {
             turn.wait().await;
             filter.remove_in_background(names).await;
@@ -211,7 +212,8 @@ impl Handover {
     }
 
     fn end_later(&self) {
-        let (this, since) = (self.clone(), Instant::now());
+        let this = self.clone();
+        let since = Instant::now();
         let ending = async move {
             while since.elapsed() < FORWARDS + POLL_INTERVAL {
                 tokio::time::sleep(POLL_INTERVAL).await;

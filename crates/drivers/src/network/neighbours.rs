@@ -63,22 +63,25 @@ impl NeighbourMonitor {
 
     /// Checks within `span` whether the host with these addresses is up, and reports to the heart process.
     pub fn examine(&self, node: NodeName, addresses: Vec<IpAddr>, span: Duration) {
-        let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
+        let census = self.census.clone();
+        let to_heart = self.to_heart.clone();
         let pings_stopped =
             self.host_probes.get(&node).map(|probe| Arc::clone(&probe.pings_stopped)).unwrap_or_default();
         tokio::spawn(async move {
-            let pulse = match host_check::examine(&census, &addresses, span).await {
+            let host_probe = match host_check::examine(&census, &addresses, span).await {
                 HostCheckResult::Beats if pings_stopped.load(Ordering::Relaxed) => HostCheckResult::ArpOnly,
-                pulse => pulse,
+                host_probe => host_probe,
             };
             // A closed queue means that heart is gone.
-            let _ = to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { node, result: pulse })));
+            let _ =
+                to_heart.send(ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { node, result: host_probe })));
         });
     }
 
     /// Starts or replaces the continuous host probe of `node`. Empty `links` stop it.
     pub fn set_host_probe(&mut self, node: NodeName, links: Vec<LinkName>, addresses: Vec<IpAddr>) {
-        let (census, to_heart) = (self.census.clone(), self.to_heart.clone());
+        let census = self.census.clone();
+        let to_heart = self.to_heart.clone();
         self.host_probes.remove(&node);
         if !links.is_empty() {
             let pings_stopped = Arc::default();

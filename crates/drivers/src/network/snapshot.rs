@@ -135,7 +135,8 @@ impl NetworkSnapshot {
 
     /// Sorts addresses by interface and family, and keeps their order within each.
     pub fn segments(&self, places: &[InterfaceAddress]) -> Result<Vec<AddressSegment>, NetworkError> {
-        let (mut segments, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        let mut segments = BTreeMap::new();
+        let mut seen = BTreeSet::new();
         for &InterfaceAddress { index, ip, prefix, .. } in
             places.iter().filter(|place| seen.insert((place.index, place.ip)))
         {

@@ -109,7 +109,8 @@ fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() 
         let groups = words.iter().map(|word| vec![address(word)]).collect();
         let mut bench = ExecutorFixture::new(groups, &ExecutorOptions::default());
         let jobs: Vec<JobId> = (0..words.len()).map(|group| bench.begin(group, JobKind::Start)).collect();
-        let (mut up, mut done) = (Vec::new(), Vec::new());
+        let mut up = Vec::new();
+        let mut done = Vec::new();
         while done.len() < words.len() {
             match bench.reports.recv().await.unwrap() {
                 TaskReport::Reached { stage, .. } if stage.mark == StageKind::AddressUp => up.push(stage.at_ns),
@@ -199,7 +200,8 @@ fn an_address_that_expired_on_a_busy_node_is_blamed_on_no_other_program() {
     in_private_network(|| async {
         veth_pair();
         let mut bench = ExecutorFixture::one_of_two(vec![vec![address("10.9.0.7/24/left")]], true);
-        let (groups, now_ns) = (bench.groups.clone(), systole_sys::wait::monotonic_ns);
+        let groups = bench.groups.clone();
+        let now_ns = systole_sys::wait::monotonic_ns;
         let there = || ip("-o addr show dev left").contains("10.9.0.7");
         assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         // Two seconds of its lifetime are left, and this thread does nothing else until they are over. A renewal that a stall has

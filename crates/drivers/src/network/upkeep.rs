@@ -40,11 +40,14 @@ async fn follow(addresses: &Locked<HeldAddresses>, placement: &mut InterfaceTrac
     let mut events = NetlinkWatch::open()?;
     let arrivals = ReadReadiness::at(&events)?;
     addresses.lock().reporter.send(TaskReport::Resolved(FindingKind::KernelEvents.into()));
-    let (mut carriers, mut macs, mut bursts) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut carriers = BTreeMap::new();
+    let mut macs = BTreeMap::new();
+    let mut bursts = BTreeMap::new();
     // Anything may have happened before the socket was open.
     let mut batch = vec![KernelEvent::Overrun];
     loop {
-        let (mut news, moves) = (EventSummary::default(), batch.iter().any(|event| placement.depends_on(event)));
+        let mut news = EventSummary::default();
+        let moves = batch.iter().any(|event| placement.depends_on(event));
         if batch.iter().any(|event| matches!(event, KernelEvent::LinkChanged { .. } | KernelEvent::Overrun)) {
             news.regained.extend(changed_hardware_addresses(&mut macs));
         }

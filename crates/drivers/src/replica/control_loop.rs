@@ -64,9 +64,12 @@ type VerbFailure<'a> = (&'a ReplicaScript, VerbError);
 
 impl ReplicaLoop {
     pub(super) async fn follow(self) {
-        let (begun, mut progress, mut failures) = (Instant::now(), LoopState::default(), 0);
+        let begun = Instant::now();
+        let mut progress = LoopState::default();
+        let mut failures = 0;
         loop {
-            let (asked, is_first) = (Instant::now(), progress.sent.is_none());
+            let asked = Instant::now();
+            let is_first = progress.sent.is_none();
             let (fit, pause) = match self.round(&mut progress).await {
                 Ok(fit) => {
                     if std::mem::take(&mut failures) > 0 || is_first {

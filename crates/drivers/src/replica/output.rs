@@ -110,7 +110,8 @@ mod tests {
     #[test]
     fn facts_count_only_with_protocol_2() {
         let output = "identity: 7\nposition: 3 900\nrisk: a: \x1b\naside: /srv\nlater: x\nunknown\n";
-        let (new, old) = (ScriptAnswer::parse(output, true), ScriptAnswer::parse(output, false));
+        let new = ScriptAnswer::parse(output, true);
+        let old = ScriptAnswer::parse(output, false);
         assert_eq!(new.facts.data.position, Some(LogPosition { timeline: 3, offset: 900 }));
         assert_eq!(new.facts.text(DetailKind::Risk), Some("a: \\u{1b}"));
         assert_eq!(new.rest, "later: x\nunknown\n");

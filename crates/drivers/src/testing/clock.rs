@@ -85,6 +85,7 @@ impl Drop for VirtualTime {
 pub type Lockstep = (Sender<()>, std::sync::mpsc::Receiver<()>);
 
 pub fn lockstep() -> [Lockstep; 2] {
-    let ((to_second, from_first), (to_first, from_second)) = (channel(), channel());
+    let (to_second, from_first) = channel();
+    let (to_first, from_second) = channel();
     [(to_second, from_second), (to_first, from_first)]
 }

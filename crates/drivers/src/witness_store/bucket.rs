@@ -67,7 +67,8 @@ impl BucketStore {
         let (mut names, created, read_back) = match verb {
             StoreOperation::Look { name, word, .. } => (self.list_names(name, word).await?, false, None),
             StoreOperation::Create { name, word, text, .. } => {
-                let (name, inside) = (format!("{row}{name}"), format!("{word} {text}\n"));
+                let name = format!("{row}{name}");
+                let inside = format!("{word} {text}\n");
                 let requests = [
                     BucketRequest::Create { name: &name, inside: &inside },
                     BucketRequest::List,
@@ -141,7 +142,8 @@ impl BucketStore {
     /// Deletes old entries. One that is skipped appears in the next listing again.
     fn remove_in_background(&mut self, names: &[String]) -> Result<(), StoreError> {
         if !names.is_empty() && self.cleanup.as_ref().is_none_or(JoinHandle::is_finished) {
-            let (signer, curl) = (self.signer()?, self.curl.clone());
+            let signer = self.signer()?;
+            let curl = self.curl.clone();
             let options: Vec<String> =
                 names.iter().map(|name| self.options(BucketRequest::Remove(name), &signer)).collect();
             self.cleanup = Some(tokio::spawn(async move { drop(curl.requests::<0>(&options, 0).await) }));

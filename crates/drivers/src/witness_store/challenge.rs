@@ -29,7 +29,8 @@ impl WitnessClient {
     }
 
     async fn post(&mut self) -> Result<StoreChallenge, StoreError> {
-        let (row, value) = (self.namespace().await?.row(StoreRow::Challenges(self.seat())), draw()?);
+        let row = self.namespace().await?.row(StoreRow::Challenges(self.seat()));
+        let value = draw()?;
         // After an error it is not known whether the last number was created.
         let number = match self.next_challenge.take() {
             Some(number) => number,
@@ -75,7 +76,9 @@ impl WitnessClient {
         let first = competitor.read_row(row.clone()).await?.number() + 1;
         let end = Instant::now() + RACES_WITHIN;
         for number in (first..first + RACES).take_while(|_| Instant::now() < end) {
-            let (word, other_word, name) = (random_token()?, random_token()?, self.me.to_string());
+            let word = random_token()?;
+            let other_word = random_token()?;
+            let name = self.me.to_string();
             let (one, other) = tokio::join!(
                 self.create(row.clone(), number, &word, name.clone()),
                 competitor.create(row.clone(), number, &other_word, name)
@@ -86,7 +89,8 @@ impl WitnessClient {
                 _ => {}
             }
         }
-        let (word, begun) = (random_token()?, Instant::now());
+        let word = random_token()?;
+        let begun = Instant::now();
         let listing = self.create(row, first + RACES, &word, self.me.to_string()).await?;
         let is_read_back = listing.words().first() == Some(&&*word);
         is_read_back.then(|| begun.elapsed()).ok_or(StoreError::Fault(StoreFault::LostWrite))

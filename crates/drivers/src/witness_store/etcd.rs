@@ -81,7 +81,8 @@ impl EtcdStore {
             StoreOperation::Create { name, word, text, .. } => {
                 let oldest_kept = name.parse::<u64>().ok().and_then(|number| (number + 1).checked_sub(KEPT as u64));
                 let cleanup = oldest_kept.map(|kept| {
-                    let (key, end) = (self.key(&format!("{row}0")), self.key(&format!("{row}{}", digits(kept))));
+                    let key = self.key(&format!("{row}0"));
+                    let end = self.key(&format!("{row}{}", digits(kept)));
                     json!({"request_delete_range": {"key": key, "range_end": end}})
                 });
                 self.create(&format!("{row}{name}"), &format!("{word} {text}"), cleanup, &reads).await?
@@ -90,7 +91,8 @@ impl EtcdStore {
         let Some([.., mark, newest]) = answer["responses"].as_array().map(Vec::as_slice) else {
             return Err("unexpected response from etcd; version 3.4 or later is required".to_owned().into());
         };
-        let (name, inside) = (field(newest, "key"), field(newest, "value"));
+        let name = field(newest, "key");
+        let inside = field(newest, "value");
         // An attempt that timed out may have created the key, which makes the retry fail.
         let is_ours = matches!(verb, StoreOperation::Create { word, .. } if inside.starts_with(word));
         Ok(RowListing {
@@ -103,7 +105,8 @@ impl EtcdStore {
 
     /// For each member, whether it has failed two health checks in a row. `None` if a certificate cannot be read.
     pub async fn members_down(&self) -> Option<Vec<bool>> {
-        let ((curl, common), mut down) = (self.client().ok()?, Vec::new());
+        let (curl, common) = self.client().ok()?;
+        let mut down = Vec::new();
         for member in &self.place.members {
             let options =
                 option("url", &format!("{}://{member}/health", self.place.scheme)) + "max-time = 2\n" + &common;
@@ -206,7 +209,8 @@ impl EtcdStore {
         let (curl, common) = self.client()?;
         // Only a success keeps the token. An etcd that was restored from a snapshot does not refuse a later token: it never answers.
         let token = self.token.take();
-        let (mut why, mut strays) = (String::new(), 0);
+        let mut why = String::new();
+        let mut strays = 0;
         for limit in TRIES
             .iter()
             .flat_map(|limit| std::iter::repeat_n(*limit + longer, self.place.members.len()))
@@ -228,7 +232,8 @@ impl EtcdStore {
                             format!("{member} belongs to a different etcd cluster than before")
                         }
                         (200, _) => {
-                            (self.token, self.cluster_id) = (token, answer["header"].get("cluster_id").cloned());
+                            self.token = token;
+                            self.cluster_id = answer["header"].get("cluster_id").cloned();
                             return Ok(Ok(answer));
                         }
                         // The gateway gives no code for this.
@@ -260,7 +265,8 @@ impl EtcdStore {
 
     /// A curl with the certificates, and the options that all requests share. The files are read each time, as they get renewed.
     fn client(&self) -> Result<(Curl, String), StoreError> {
-        let (mut curl, mut options) = (Curl::new(std::env::vars_os()), String::new());
+        let mut curl = Curl::new(std::env::vars_os());
+        let mut options = String::new();
         for (name, file) in [("cacert", &self.place.cacert), ("cert", &self.place.cert), ("key", &self.place.key)] {
             let Some(file) = file else { continue };
             let passed = std::fs::read(file).and_then(|content| curl.pass_file(&content));

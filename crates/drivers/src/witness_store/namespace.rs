@@ -72,7 +72,8 @@ impl WitnessClient {
             if let Some(mark) = self.claim(row).await? {
                 let namespace = StoreNamespace { number, mark };
                 let challenges = self.read_row(namespace.row(StoreRow::Challenges(self.seat()))).await?;
-                (self.namespace, self.next_challenge) = (Some(namespace.clone()), Some(challenges.number() + 1));
+                self.namespace = Some(namespace.clone());
+                self.next_challenge = Some(challenges.number() + 1);
                 return Ok(namespace);
             }
         }

@@ -30,7 +30,8 @@ impl Resolver {
         if self.server.parse::<SocketAddr>().is_ok() || lookup.as_ref().is_some_and(|it| !it.is_finished()) {
             return;
         }
-        let (server, addresses) = (self.server.clone(), self.addresses.clone());
+        let server = self.server.clone();
+        let addresses = self.addresses.clone();
         let look_up = move || {
             let spelt =
                 |found: SocketAddr| if found.is_ipv6() { format!("[{}]", found.ip()) } else { found.ip().to_string() };

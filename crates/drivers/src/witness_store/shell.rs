@@ -188,7 +188,8 @@ impl ShellStore {
         sleep_until(self.next_start).await;
         self.next_start = Instant::now() + PAUSE;
         let started = self.start()?;
-        let (process, mut before) = (self.busy.insert(started), String::new());
+        let process = self.busy.insert(started);
+        let mut before = String::new();
         loop {
             match (process.line().await, &self.ssh) {
                 (Ok(line), _) if line == READY => break,
@@ -313,6 +314,7 @@ fn listing(line: &str) -> Result<RowListing, StoreError> {
     let mut words = found.splitn(3, ' ');
     // The shell prints a pattern literally if it matches nothing.
     let mut name = |front| words.next()?.strip_prefix(front).filter(|name| is_digits(name)).map(str::to_owned);
-    let (mark, newest) = (name("mark.").unwrap_or_default(), name("").unwrap_or_default());
+    let mark = name("mark.").unwrap_or_default();
+    let newest = name("").unwrap_or_default();
     Ok(RowListing { mark, newest, inside: words.next().unwrap_or_default().to_owned(), created: false })
 }

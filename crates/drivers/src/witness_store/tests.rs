@@ -191,7 +191,8 @@ async fn two_clusters_in_one_directory_do_not_see_each_others_numbers() {
 #[tokio::test]
 async fn the_challenge_passes_in_one_directory_and_fails_in_a_copy_of_it() {
     use systole_core::ChallengeResult::{Failed, Posted, Verified};
-    let (place, copy) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let place = tempfile::tempdir().unwrap();
+    let copy = tempfile::tempdir().unwrap();
     let [mut alpha, mut beta] = mounted(place.path());
     alpha.race(&mut beta).await.unwrap();
     let copied = std::process::Command::new("cp").arg("-aT").args([place.path(), copy.path()]).status();

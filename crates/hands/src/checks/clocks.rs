@@ -57,7 +57,9 @@ fn judge(node: &NodeName, asked: u64, theirs: u64, answered: u64) -> Option<Task
 #[test]
 #[allow(clippy::unwrap_used)]
 fn an_hour_is_told_and_a_slow_answer_is_not() {
-    let (beta, now, hour) = (NodeName::new("beta").unwrap(), 1_795_368_774_000, 60 * MINUTE_MS);
+    let beta = NodeName::new("beta").unwrap();
+    let now = 1_795_368_774_000;
+    let hour = 60 * MINUTE_MS;
     for (theirs, answered, expected) in [
         (now + hour, now + 5, "the clock of beta is 1 h ahead of ours"),
         (now - hour, now + 5, "the clock of beta is 1 h behind ours"),

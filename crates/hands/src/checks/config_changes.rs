@@ -24,7 +24,8 @@ type Stamps = [Option<(SystemTime, u64)>; 4];
 /// Starts monitoring the files, unless no copy of the running configuration was saved to compare them with.
 pub fn begin(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) {
     if begin.accepted {
-        let (state_dir, run_dir) = (begin.state_dir.clone(), begin.run_dir.clone());
+        let state_dir = begin.state_dir.clone();
+        let run_dir = begin.run_dir.clone();
         let paths = Paths { config_dir: begin.config_dir.clone(), state_dir, run_dir };
         tokio::spawn(watch(paths, notes.clone()));
     }
@@ -32,7 +33,8 @@ pub fn begin(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) {
 
 /// Polls the files until the process exits.
 async fn watch(paths: Paths, notes: UnboundedSender<TaskReport>) {
-    let (mut before, mut looked) = (Stamps::default(), None::<(Stamps, Instant)>);
+    let mut before = Stamps::default();
+    let mut looked = None::<(Stamps, Instant)>;
     loop {
         let at = paths.clone();
         // Use a blocking thread, because the disk may be slow.

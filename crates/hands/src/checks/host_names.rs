@@ -17,7 +17,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 pub(crate) fn start(begin: &StartupMessage) {
     let witness = WitnessEndpoint::of(&begin.configuration);
-    let (names, state_dir) = (names(&begin.configuration, witness.as_ref()), begin.state_dir.clone());
+    let names = names(&begin.configuration, witness.as_ref());
+    let state_dir = begin.state_dir.clone();
     if names.is_empty() {
         return;
     }

@@ -55,7 +55,8 @@ impl SplitBrains {
         picture: watch::Sender<OpenFindings>,
         reports: UnboundedSender<TaskReport>,
     ) -> SplitBrains {
-        let (groups, words) = (begin.configuration.core.groups.iter(), EventFormatter::new(&begin.configuration));
+        let groups = begin.configuration.core.groups.iter();
+        let words = EventFormatter::new(&begin.configuration);
         let names: BTreeMap<_, _> = groups.map(|group| (group.id, words.group(&group.key).to_owned())).collect();
         let store = StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
         let stored = read(&store).unwrap_or_else(|| {
@@ -139,8 +140,10 @@ impl SplitBrains {
     fn finding(&self) -> Option<Finding> {
         let Incident { peer, at_ms } = self.open.values().max_by_key(|incident| incident.at_ms)?;
         let groups = several(self.open.keys().map(|group| self.names.get(group).map_or("", String::as_str)));
-        let (me, end) = (&self.me, LocalTimestamp::at(*at_ms));
-        let (date, time) = (end.date(), end.time());
+        let me = &self.me;
+        let end = LocalTimestamp::at(*at_ms);
+        let date = end.date();
+        let time = end.time();
         let text = format!(
             "a split brain ended on {date} at {time}: {groups} ran on both {me} and {peer}. Compare the data that each has \
              written, then run: systole cleanup"

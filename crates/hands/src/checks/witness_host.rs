@@ -61,7 +61,9 @@ async fn check(
 /// The cause and the fix, if the witness would not survive the loss of a node.
 pub async fn find(configuration: &Configuration, peer_addresses: Vec<IpAddr>) -> Option<String> {
     let witness = configuration.witness.as_ref()?;
-    let (place, me, nodes) = (witness.clone(), configuration.core.me.clone(), configuration.core.nodes.clone());
+    let place = witness.clone();
+    let me = configuration.core.me.clone();
+    let nodes = configuration.core.nodes.clone();
     let hosts = tokio::task::spawn_blocking(move || hosting_nodes(&place, &me, nodes, &peer_addresses)).await.ok()?;
     if let Some((node, _)) = hosts.iter().find(|(_, servers)| WitnessConfig::lacks_majority(servers)) {
         return Some(witness.explain_host(node));

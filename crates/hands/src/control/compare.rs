@@ -222,7 +222,9 @@ impl PeerExchange {
     async fn fetch(&self, node: &NodeName, first: u16) -> Result<(String, u64), FetchError> {
         // A random number keeps replayed responses from matching.
         let number = RandomState::new().hash_one(0_u8);
-        let (mut text, mut count, mut at_ms) = (String::new(), 1, 0);
+        let mut text = String::new();
+        let mut count = 1;
+        let mut at_ms = 0;
         let mut part = 0;
         while part < count {
             let (parts, piece) = self.part(node, number, first + part).await?;

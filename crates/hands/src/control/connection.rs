@@ -94,8 +94,8 @@ impl ConnectionContext {
 
     /// Sets the client timeout.
     #[cfg(test)]
-    pub fn with_timeout(self, patience: Duration) -> ConnectionContext {
-        ConnectionContext { timeout: patience, ..self }
+    pub fn with_timeout(self, timeout: Duration) -> ConnectionContext {
+        ConnectionContext { timeout, ..self }
     }
 }
 
@@ -156,7 +156,8 @@ async fn answer(
             if !may_act(peer) {
                 decisions.iter_mut().flatten().for_each(GroupDecisions::hide_arguments);
             }
-            let (called, names) = (beside.called.as_ref().clone(), beside.names.as_ref().clone());
+            let called = beside.called.as_ref().clone();
+            let names = beside.names.as_ref().clone();
             ControlResponse { decisions, group_aliases: called, names, ..told }
         }
         RequestKind::Want(HandsRequest::History) => {

@@ -11,7 +11,8 @@ fn log_and_people_get_the_sentences_of_the_snapshot() {
     begin.configuration.groups[0].name = Some("shop".into());
     let words = EventFormatter::new(&begin.configuration);
     let file = "src/hands/news/snapshots/events.txt";
-    let (expected, mut said) = (std::fs::read_to_string(file).unwrap(), Vec::new());
+    let expected = std::fs::read_to_string(file).unwrap();
+    let mut said = Vec::new();
     for line in expected.lines().filter(|line| line.starts_with('{')) {
         let event: Event = serde_json::from_str(line).map_err(|error| format!("{line}: {error}")).unwrap();
         said.push(line.to_owned());

@@ -21,8 +21,8 @@ impl Inbox {
                 self.arp_suppression.requested(from, number, sender, target);
             }
             Some(PeerMessage::ArpSeen { number, seen }) => self.arp_suppression.reported(from, number, seen),
-            Some(PeerMessage::Paused(pulse_ms)) => {
-                self.remember_gaps(from, ObservedGaps { probe_gap_ms: pulse_ms, ..ObservedGaps::default() })
+            Some(PeerMessage::Paused(host_probe_ms)) => {
+                self.remember_gaps(from, ObservedGaps { probe_gap_ms: host_probe_ms, ..ObservedGaps::default() })
             }
             Some(PeerMessage::Newest(_)) | None => self.comparing.receive(from, body),
         }

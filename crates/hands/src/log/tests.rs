@@ -91,7 +91,8 @@ fn open(
 #[test]
 fn logfile_gets_all_but_debug_and_debugfile_all() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, debug) = (dir.path().join("ha-log"), dir.path().join("ha-debug"));
+    let file = dir.path().join("ha-log");
+    let debug = dir.path().join("ha-debug");
     let files = |begin: &mut systole_protocol::bridge::StartupMessage| {
         begin.configuration.logging.logfile = Some(file.clone());
         begin.configuration.logging.debugfile = Some(debug.clone());
@@ -112,7 +113,8 @@ fn logfile_gets_all_but_debug_and_debugfile_all() {
 #[test]
 fn a_bad_target_is_named_once_and_the_others_go_on() {
     let dir = tempfile::tempdir().unwrap();
-    let (missing, good) = (dir.path().join("no/such/ha-log"), dir.path().join("ha-debug"));
+    let missing = dir.path().join("no/such/ha-log");
+    let good = dir.path().join("ha-debug");
     let files = |begin: &mut systole_protocol::bridge::StartupMessage| {
         begin.configuration.logging.logfile = Some(missing.clone());
         begin.configuration.logging.debugfile = Some(good.clone());
@@ -161,7 +163,8 @@ fn a_rotated_logfile_is_followed() {
 fn received(socket: &UnixDatagram) -> String {
     // A read with a timeout would fail on the signals of other tests.
     socket.set_nonblocking(true).unwrap();
-    let (mut bytes, mut n) = ([0; 4096], 0);
+    let mut bytes = [0; 4096];
+    let mut n = 0;
     block_until("a datagram arrives", || socket.recv(&mut bytes).map(|length| n = length).is_ok());
     String::from_utf8(bytes[..n].to_vec()).unwrap()
 }

@@ -115,7 +115,8 @@ impl EventBatch {
 
     fn push_within(&mut self, new: BatchedEvent, most: usize) {
         if let Some(known) = self.events.iter_mut().find(|known| known.text == new.text) {
-            (known.times, known.last_ms) = (known.times + new.times, new.last_ms);
+            known.times = known.times + new.times;
+            known.last_ms = new.last_ms;
             return;
         }
         if self.events.len() >= most {
@@ -235,7 +236,8 @@ impl EventBatcher {
         // A detail causes no notification, but opens the batch in case a notable event follows.
         let first = self.span.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
-        let (about, text) = (NotifyTopic::of(&fact, &self.words.me), clean(&text, TEXT));
+        let about = NotifyTopic::of(&fact, &self.words.me);
+        let text = clean(&text, TEXT);
         self.batch.push(BatchedEvent { at_ms, fact, about, weight, text, times: 1, last_ms: at_ms, lasted });
     }
 

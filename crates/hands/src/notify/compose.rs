@@ -150,7 +150,8 @@ fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> 
     let cause = causes
         .max_by_key(|one| one.last_ms)
         .filter(|cause| batch.end_of(cause).is_none_or(|end| end.last_ms > until_ms))?;
-    let (node, after_ms) = (cause.gone()?, until_ms - cause.last_ms);
+    let node = cause.gone()?;
+    let after_ms = until_ms - cause.last_ms;
     // A node that never sent a heartbeat has no known time of failure.
     status?.nodes.iter().find(|known| known.name == *node)?.last_beat_ms?;
     let length = match cause.fact {
@@ -165,7 +166,8 @@ fn outage(batch: &EventBatch, status: Option<&ClusterStatus>, me: &NodeName) -> 
 /// The advice after a split brain, with its length, which the finding in the status does not have.
 fn split_brain_advice(one: &BatchedEvent, words: &EventFormatter) -> Option<String> {
     let ReportedEvent::Event(Event::SplitBrain { key, node, .. }) = &one.fact else { return None };
-    let (group, me) = (words.group(key), &words.me);
+    let group = words.group(key);
+    let me = &words.me;
     let span = one.lasted.as_ref().map(|span| format!(" for {span}")).unwrap_or_default();
     Some(format!(
         "{group} ran on {me} and on {node}{span}, and clients may have reached either: compare what was written \

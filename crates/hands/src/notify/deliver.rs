@@ -45,7 +45,9 @@ impl Default for DeliveryTiming {
     fn default() -> DeliveryTiming {
         const TRIES: &[Duration] =
             &[Duration::from_secs(10), Duration::from_secs(60), Duration::from_secs(300), Duration::from_secs(900)];
-        let (first, look, again) = (Duration::from_secs(20), Duration::from_secs(3600), Duration::from_secs(60));
+        let first = Duration::from_secs(20);
+        let look = Duration::from_secs(3600);
+        let again = Duration::from_secs(60);
         DeliveryTiming { tries: TRIES, first, look, again }
     }
 }
@@ -168,7 +170,10 @@ struct DeliveryWorker {
 impl DeliveryWorker {
     async fn deliver(&mut self, notice: &Notification) {
         let DeliveryContext { reports, ending, pace, .. } = self.around.clone();
-        let (title, mut tries, mut ending, mut first) = (&notice.title, pace.tries.iter(), ending, true);
+        let title = &notice.title;
+        let mut tries = pace.tries.iter();
+        let mut ending = ending;
+        let mut first = true;
         while let Err(error) = self.try_once(notice).await {
             let why = clean(&error.to_string(), REASON_MAX);
             let note = |level, text| drop(reports.send(TaskReport::Log { level, text }));
@@ -217,7 +222,8 @@ impl DeliveryWorker {
 
     /// Updates the finding for this receiver. A single failure may be transient and is not reported.
     fn record_result(&mut self, why: Option<&DeliveryError>) {
-        let (way, about) = (&self.way, FindingKind::Notifications.of(&self.way));
+        let way = &self.way;
+        let about = FindingKind::Notifications.of(&self.way);
         let report = match why {
             None => TaskReport::Resolved(about),
             Some(_) if !self.failed => return self.failed = true,

@@ -21,7 +21,8 @@ pub struct Payload {
 
 /// Builds the request in the webhook's format.
 pub fn payload(hook: &Webhook, notice: &Notification) -> Payload {
-    let (title, details) = (notice.title.as_str(), notice.details());
+    let title = notice.title.as_str();
+    let details = notice.details();
     match hook.format {
         WebhookFormat::Json => json(hook, &json!(notice)),
         WebhookFormat::Slack => {

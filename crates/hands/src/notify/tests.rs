@@ -110,7 +110,8 @@ async fn pass(span: Duration, alpha: &mut NotifyFixture, beta: &mut NotifyFixtur
 /// Marks shop as down and failed on this node.
 fn fails(status: &mut ClusterStatus) {
     let group = &mut status.groups[0];
-    (group.here, group.fitness) = (ClaimState::Idle, Fitness::Failed);
+    group.here = ClaimState::Idle;
+    group.fitness = Fitness::Failed;
     group.owners.clear();
     let other = status.nodes.iter().find(|node| !node.me).unwrap();
     match other.state {
@@ -122,8 +123,11 @@ fn fails(status: &mut ClusterStatus) {
 fn runs_on(status: &mut ClusterStatus, node: &str) {
     let group = &mut status.groups[0];
     let here = if status.node == name(node) { ClaimState::Running } else { ClaimState::Idle };
-    (group.here, group.fitness, group.elsewhere) = (here, Fitness::Fit, None);
-    (group.owners, group.unfit) = (vec![name(node)], Vec::new());
+    group.here = here;
+    group.fitness = Fitness::Fit;
+    group.elsewhere = None;
+    group.owners = vec![name(node)];
+    group.unfit = Vec::new();
 }
 
 fn dead(status: &mut ClusterStatus) {
@@ -185,7 +189,8 @@ async fn outage_always_leads_the_title() {
     beta.stands(|status| {
         dead(status);
         status.groups[0].owners.clear();
-        let (groups, unaware) = (Vec::new(), Vec::new());
+        let groups = Vec::new();
+        let unaware = Vec::new();
         let peace = systole_core::status::MaintenanceStatus { left_ms: 60_000, groups, why: "cable".into(), unaware };
         status.maintenance = Some(peace);
     });
@@ -235,7 +240,8 @@ async fn fail_repeatedly(span: Duration, alpha: &mut NotifyFixture, beta: &mut N
 
 #[tokio::test(start_paused = true)]
 async fn lasting_outage_is_reported_hourly_without_suppressing_other_topics() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     fail_repeatedly(10 * MINUTE, &mut alpha, &mut beta).await;
     let start = Finding {
         group: Some(KEY.into()),
@@ -270,7 +276,8 @@ async fn lasting_outage_is_reported_hourly_without_suppressing_other_topics() {
 
 #[tokio::test(start_paused = true)]
 async fn peer_sends_what_this_node_cannot_deliver() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     alpha.heard.close();
     fail_repeatedly(MINUTE, &mut alpha, &mut beta).await;
     assert_eq!(beta.titles().len(), 1);
@@ -278,7 +285,8 @@ async fn peer_sends_what_this_node_cannot_deliver() {
 
 #[tokio::test(start_paused = true)]
 async fn split_brain_is_reported_with_duration_and_advice() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     for (node, other) in [(&alpha, "beta"), (&beta, "alpha")] {
         node.stands(dead);
         node.told(Event::PeerDead { node: name(other), silent_ms: 3000 });
@@ -292,7 +300,8 @@ async fn split_brain_is_reported_with_duration_and_advice() {
     for (node, other) in [(&alpha, "beta"), (&beta, "alpha")] {
         node.stands(|status| status.nodes.iter_mut().for_each(|node| node.state = NodeState::Active));
         node.stands(|status| runs_on(status, "beta"));
-        let (group, key) = (GroupId::of_key(KEY), KEY.to_owned());
+        let group = GroupId::of_key(KEY);
+        let key = KEY.to_owned();
         let both = Event::SplitBrain { group, key, node: name(other), we_keep: other == "alpha" };
         node.notices.add_event(22_000, both.into());
     }
@@ -306,7 +315,8 @@ async fn split_brain_is_reported_with_duration_and_advice() {
 
 #[tokio::test(start_paused = true)]
 async fn planned_restart_is_silent_and_restart_loop_is_rate_limited() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     alpha.told(Event::PeerRestarting { node: name("beta"), within_ms: Some(30_000) });
     alpha.told(silent("beta", "eth0"));
     pass(10 * SECOND, &mut alpha, &mut beta).await;

@@ -95,7 +95,8 @@ fn down<'a>(
 
 /// Describes the groups that started on this node, and why.
 fn moved(telling: &NotificationDraft, told: &[&str], words: &EventFormatter) -> Option<String> {
-    let (batch, me) = (&telling.batch, &words.me);
+    let batch = &telling.batch;
+    let me = &words.me;
     let mut keys: Vec<&str> = Vec::new();
     let mut failed = false;
     for BatchedEvent { fact, .. } in &batch.events {

@@ -40,7 +40,8 @@ impl<D: StateDisk + Clone + Send + 'static> IdentityPersister<D> {
         let known =
             PersistentState { uuid: begin.life.0, generation: begin.life.1, peers: state::peers::StoredPeers::new() };
         let (newest, values) = watch::channel(known);
-        let (place, nodes) = (begin.state_dir.clone(), begin.configuration.core.nodes.clone());
+        let place = begin.state_dir.clone();
+        let nodes = begin.configuration.core.nodes.clone();
         let store = StateStore::new(disk, WriterProcess::Hands);
         let keeper = PersistTask { store, place, nodes, notes, told: None };
         IdentityPersister { newest, waiting: Some((keeper, values)), task: None }
@@ -109,7 +110,9 @@ impl<D: StateDisk + Clone + Send + 'static> PersistTask<D> {
 
     /// Returns true if everything is on disk. `again` means that it was before, so any write repairs an outside change.
     async fn persist(&mut self, kept: &PersistentState, again: bool) -> bool {
-        let (store, nodes, wanted) = (self.store.clone(), self.nodes.clone(), kept.clone());
+        let store = self.store.clone();
+        let nodes = self.nodes.clone();
+        let wanted = kept.clone();
         // Report a full disk before a write depends on it.
         let mut work = tokio::task::spawn_blocking(move || {
             let written = state::save(&store, &wanted, &nodes)?;

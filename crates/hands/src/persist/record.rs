@@ -115,7 +115,8 @@ impl RecordingWriter {
     fn run(mut self, lines: &Receiver<Vec<u8>>) {
         let mut held = None;
         while let Some(mut batch) = held.take().or_else(|| lines.recv().ok()) {
-            let (begins, mut count) = (is_head(&batch), 1);
+            let begins = is_head(&batch);
+            let mut count = 1;
             while batch.len() < BATCH {
                 match lines.try_recv() {
                     Ok(line) if is_head(&line) => {

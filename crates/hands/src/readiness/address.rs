@@ -96,8 +96,11 @@ impl ServiceAddress {
         match (&mut self.run, service) {
             (Some(run), Some((active, length))) if run.active == *active && run.length <= length => run.length = length,
             (_, Some((active, length))) => {
-                let (id, series, views) = (RandomState::new().hash_one(0_u8), ProbeSeries::default(), BTreeMap::new());
-                (self.run, self.due) = (Some(ServicePeriod { active: active.clone(), length, id, series, views }), 0);
+                let id = RandomState::new().hash_one(0_u8);
+                let series = ProbeSeries::default();
+                let views = BTreeMap::new();
+                self.run = Some(ServicePeriod { active: active.clone(), length, id, series, views });
+                self.due = 0;
             }
             (_, None) => self.run = None,
         }
@@ -157,7 +160,8 @@ impl ServiceAddress {
             ProbeMessage::Ports { run, ports, .. } => {
                 let request = Some((from.clone(), run, ports));
                 if self.request != request {
-                    (self.request, self.due) = (request, 0);
+                    self.request = request;
+                    self.due = 0;
                 }
             }
             ProbeMessage::Results { run, results, neighbour, .. } => {
@@ -270,7 +274,9 @@ impl ServiceAddress {
 
     /// The first failure, with its cause and its fix.
     pub fn problem(&self) -> Option<String> {
-        let (label, ip, active) = (&self.label, self.spec.ip, &self.run.as_ref()?.active);
+        let label = &self.label;
+        let ip = self.spec.ip;
+        let active = &self.run.as_ref()?.active;
         let (prober, neighbour, (target, response)) = self
             .views()
             .find_map(|(prober, view)| Some((prober, view.neighbour, *self.proven.failures(&view.results).first()?)))?;

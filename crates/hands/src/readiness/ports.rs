@@ -129,7 +129,8 @@ fn processes(services: &[RunningService]) -> Vec<(CandidateProcess, BTreeSet<Str
     let read = |path: String| std::fs::read_to_string(path).unwrap_or_default().trim_end().to_owned();
     let our_cgroup = read("/proc/self/cgroup".to_owned());
     let of_service = |ProcessStat { pid, started, .. }| {
-        let (name, cgroup) = (read(format!("/proc/{pid}/comm")), read(format!("/proc/{pid}/cgroup")));
+        let name = read(format!("/proc/{pid}/comm"));
+        let cgroup = read(format!("/proc/{pid}/cgroup"));
         let process = CandidateProcess { name, in_our_cgroup: cgroup == our_cgroup, cgroup, started };
         services.iter().find_map(|service| service.evidence_for(&process))?;
         Some((process, listening::open_files(pid).collect()))

@@ -80,7 +80,8 @@ impl ProbeRounds {
         let mut began = Instant::now();
         loop {
             sleep_until(began + self.length).await;
-            (began, self.number) = (Instant::now(), self.number + 1);
+            began = Instant::now();
+            self.number = self.number + 1;
             let Some(status) = self.status().await else { continue };
             self.follow(&status);
             self.check_standby(&status);
@@ -197,14 +198,16 @@ impl ProbeRounds {
         let due = self.due(true);
         if !due.is_empty() {
             let is_new = |ip| self.readiness.evidence.lock().addresses.get(ip).is_some_and(|address| address.due == 0);
-            let (before, after_start) = (self.listeners.clone(), due.iter().any(is_new));
+            let before = self.listeners.clone();
+            let after_start = due.iter().any(is_new);
             let services: Vec<_> = self.runners.values().flat_map(|runner| RunningService::all_of(runner)).collect();
             self.listeners = spawn_blocking(move || before.scan(&services, after_start)).await.unwrap_or_default();
         }
         let mut evidence = self.readiness.evidence.lock();
         let announce = |ip: IpAddr| {
             let address = evidence.addresses.get_mut(&ip)?;
-            let (runner, length) = (self.runners.get(&address.group)?, address.run.as_ref()?.length);
+            let runner = self.runners.get(&address.group)?;
+            let length = address.run.as_ref()?.length;
             let broken = address.broken_by_move();
             address.due = self.next_turn(length < YOUNG || !broken.is_empty());
             for (port, worked_on) in broken {

@@ -105,7 +105,8 @@ async fn check(runner: Arc<GroupRunner>, ports: Vec<SocketAddr>) {
             && matches!(agent.status(&ProcessLock::default()).await, AgentStatus::Running | AgentStatus::Degraded(_))
             && !is_for_other_group()
         {
-            let (name, label) = (agent.public_name(), &runner.label);
+            let name = agent.public_name();
+            let label = &runner.label;
             let fix = agent.unit().map_or_else(|| "stop it".to_owned(), |unit| format!("systemctl stop {unit}"));
             stray = Some(format!("{name} runs here, although this node is the standby of {label}: {fix}"));
             break;

@@ -54,7 +54,9 @@ async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_writte
     let mut heart = FakeHeart::ready().await;
     let groups = vec![systole_core::GroupId::of_key("web")];
     heart.say(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
-    let (node, generation, sequence) = (NodeName::new("beta").unwrap(), Generation(500), Sequence(1001));
+    let node = NodeName::new("beta").unwrap();
+    let generation = Generation(500);
+    let sequence = Sequence(1001);
     heart.say(&ToHands::RememberPeer { node, generation, sequence, unstopped: Default::default() }).await;
     heart.say(&ToHands::End).await;
     assert_eq!(heart.hear().await, ToHeart::Stays);

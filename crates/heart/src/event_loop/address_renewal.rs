@@ -98,7 +98,8 @@ impl Heart {
     }
 
     pub(super) fn dispatch_job(&mut self, job: Job) {
-        let (group, kind) = (job.group, job.kind);
+        let group = job.group;
+        let kind = job.kind;
         if kind == JobKind::Start {
             // Grant the address lifetime before the start; the heartbeat with our claim follows immediately. Renew only
             // this group, or a thousand consecutive starts would cause half a million renewals.

@@ -65,35 +65,38 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     fn after_steady_frames(keepalive_ms: u64) -> ReceiveBatching {
-        let mut doze = ReceiveBatching::new(Duration::from_millis(keepalive_ms));
+        let mut batching = ReceiveBatching::new(Duration::from_millis(keepalive_ms));
         for _ in 0..STEADY {
-            assert_eq!(doze.until_ns(SECOND), None);
-            doze.received(Some(true), SECOND);
-            doze.sent(true);
+            assert_eq!(batching.until_ns(SECOND), None);
+            batching.received(Some(true), SECOND);
+            batching.sent(true);
         }
-        doze
+        batching
     }
 
     #[test]
     fn batching_needs_fast_steady_heartbeats_and_ends_on_any_change() {
         assert_eq!(after_steady_frames(200).until_ns(SECOND), None);
-        let news: [fn(&mut ReceiveBatching); 3] =
-            [|doze| doze.sent(false), |doze| doze.received(Some(false), SECOND), |doze| doze.received(None, SECOND)];
+        let news: [fn(&mut ReceiveBatching); 3] = [
+            |batching| batching.sent(false),
+            |batching| batching.received(Some(false), SECOND),
+            |batching| batching.received(None, SECOND),
+        ];
         for news in news {
-            let mut doze = after_steady_frames(10);
-            assert_eq!(doze.until_ns(SECOND), Some(u64::MAX));
-            news(&mut doze);
-            assert_eq!(doze.until_ns(SECOND), None);
+            let mut batching = after_steady_frames(10);
+            assert_eq!(batching.until_ns(SECOND), Some(u64::MAX));
+            news(&mut batching);
+            assert_eq!(batching.until_ns(SECOND), None);
         }
     }
 
     #[test]
     fn a_flood_is_read_in_batches_that_a_socket_holds() {
         for (a_second, nap_ns) in [(100, None), (1000, Some(NAP_MAX_NS)), (100_000, Some(500_000))] {
-            let mut doze = ReceiveBatching::new(Duration::from_secs(2));
-            (1..=a_second).for_each(|frame| doze.received(None, SECOND + frame * SECOND / a_second));
-            assert_eq!(doze.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
-            assert_eq!(doze.until_ns(2 * SECOND + 100 * SECOND / a_second), None, "two batches are missing");
+            let mut batching = ReceiveBatching::new(Duration::from_secs(2));
+            (1..=a_second).for_each(|frame| batching.received(None, SECOND + frame * SECOND / a_second));
+            assert_eq!(batching.until_ns(2 * SECOND), nap_ns.map(|nap_ns| 2 * SECOND + nap_ns), "{a_second}");
+            assert_eq!(batching.until_ns(2 * SECOND + 100 * SECOND / a_second), None, "two batches are missing");
         }
     }
 }

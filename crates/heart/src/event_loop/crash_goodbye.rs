@@ -28,7 +28,8 @@ const REST: u64 = 50;
 impl GoodbyeTracker {
     /// Forces an update for a restarted hands process.
     pub fn renew(&mut self) {
-        (self.stale, self.rests_until_ns) = (true, 0);
+        self.stale = true;
+        self.rests_until_ns = 0;
     }
 
     /// Checks whether a sent message invalidates the goodbye. Every relevant change is sent in a heartbeat immediately.

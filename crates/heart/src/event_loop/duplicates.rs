@@ -55,7 +55,8 @@ impl DuplicateEvidence {
             return false;
         };
         self.highest = [None, None];
-        (self.counted, self.last_conflict_ns) = (Some(new.acknowledges), now_ns);
+        self.counted = Some(new.acknowledges);
+        self.last_conflict_ns = now_ns;
         self.conflicts = self.conflicts.saturating_add(1);
         let room = ADDRESSES_MAX.saturating_sub(self.addresses.len());
         self.addresses.extend([new.from, other.from].into_iter().flatten().take(room));
@@ -85,7 +86,8 @@ impl Duplicates {
         let name = &message.from;
         let (reference, evidence) = self.nodes.get_mut(name)?;
         let heard = beat.acks.iter().find(|heard| heard.node == *reference)?;
-        let (number, acknowledges) = ((message.generation?, message.sequence?), (heard.generation, heard.sequence));
+        let number = (message.generation?, message.sequence?);
+        let acknowledges = (heard.generation, heard.sequence);
         evidence.add(HeartbeatSample { number, acknowledges, from }, now_ns).then(|| {
             let seen: String = evidence.addresses.iter().map(|address| format!(", from {address}")).collect();
             let text = format!("two machines send heartbeats as node {name}{seen}: stop systoled on the clone");
@@ -123,7 +125,8 @@ mod tests {
     use super::*;
 
     fn is_proof(heartbeats: impl IntoIterator<Item = (u64, u64)>) -> bool {
-        let (mut evidence, of) = (DuplicateEvidence::default(), |sequence| (Generation(1), Sequence(sequence)));
+        let mut evidence = DuplicateEvidence::default();
+        let of = |sequence| (Generation(1), Sequence(sequence));
         let heartbeat = |(number, heard)| HeartbeatSample { number: of(number), acknowledges: of(heard), from: None };
         heartbeats.into_iter().map(heartbeat).any(|heartbeat| evidence.add(heartbeat, 0))
     }

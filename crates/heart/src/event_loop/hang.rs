@@ -38,10 +38,10 @@ impl HangDetector {
     /// Sets the timeout to half the address lifetime, so that a new hands process can still renew the addresses in
     /// time.
     pub fn new(lifetime_s: Option<u32>, now_ns: u64) -> HangDetector {
-        let patience_ns = lifetime_s
+        let timeout_ns = lifetime_s
             .map_or(TIMEOUT_MAX_NS, |s| (u64::from(s) * SECOND_NS / 2).max(TIMEOUT_MIN_NS))
             .min(TIMEOUT_MAX_NS);
-        HangDetector { timeout_ns: patience_ns, asked: None, answered: true, spoke_ns: now_ns }
+        HangDetector { timeout_ns, asked: None, answered: true, spoke_ns: now_ns }
     }
 
     /// Returns the next action. `child` is the serial number of the running child, if any.
@@ -56,7 +56,8 @@ impl HangDetector {
             }
             Some(for_ns) if !self.answered || for_ns < self.timeout_ns / 2 => LivenessAction::Wait,
             _ => {
-                (self.asked, self.answered) = (Some((child, now_ns)), false);
+                self.asked = Some((child, now_ns));
+                self.answered = false;
                 LivenessAction::Ask
             }
         }

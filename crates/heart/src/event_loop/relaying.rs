@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn a_flood_and_a_second_copy_pass_once_in_ten_milliseconds() {
-        let (mut relay, beta) = (RelayLimiter::default(), NodeName::new("beta").unwrap());
+        let mut relay = RelayLimiter::default();
+        let beta = NodeName::new("beta").unwrap();
         let start = 1_000_000_000;
         let passed = (0..1000).filter(|n| relay.passes(&beta, true, start + n * 100_000)).count();
         assert_eq!(passed, 10);

@@ -23,9 +23,9 @@ pub(super) enum EventSource {
 
 impl Heart {
     pub(super) fn wait(&mut self, now_ns: u64) -> std::io::Result<Vec<EventSource>> {
-        let doze = self.batching.until_ns(now_ns);
+        let batching = self.batching.until_ns(now_ns);
         let wakes = [self.media.next_wake_ns(now_ns), self.hands_due_ns(), self.signs.map(|(_, due_ns)| due_ns)];
-        let wakes = wakes.into_iter().chain([self.device.as_ref().map(WatchdogFeeder::due_ns), doze]);
+        let wakes = wakes.into_iter().chain([self.device.as_ref().map(WatchdogFeeder::due_ns), batching]);
         let at_ns = wakes.flatten().fold(self.wake_ns, u64::min);
         // Save a system call: input between two heartbeats rarely changes the wake-up time.
         if at_ns != self.armed_ns {
@@ -44,7 +44,7 @@ impl Heart {
             sources.push(EventSource::Hands);
             fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN | write));
         }
-        if doze.is_none() {
+        if batching.is_none() {
             for (index, fd) in self.media.readable() {
                 sources.push(EventSource::Medium(index));
                 fds.push(PollFd::from_borrowed_fd(fd, PollFlags::IN));
@@ -60,6 +60,6 @@ impl Heart {
         wait::poll(&mut fds, None)?;
         let ready = fds.iter().zip(&sources).filter(|(fd, _)| !fd.revents().is_empty());
         // Batched frames come first. Otherwise the core would evaluate its failure timeouts without them.
-        Ok(doze.map(|_| EventSource::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
+        Ok(batching.map(|_| EventSource::Unwatched).into_iter().chain(ready.map(|(_, source)| *source)).collect())
     }
 }

@@ -64,7 +64,8 @@ impl LinkSet {
                         return Some(self.failed(index, error.to_string()));
                     }
                     let slot = self.slots.get_mut(index)?;
-                    (slot.line, slot.fault) = (line, None);
+                    slot.line = line;
+                    slot.fault = None;
                     Some(self.change(index))
                 }
                 Err(why) => Some(self.failed(index, why.to_string())),
@@ -121,7 +122,8 @@ impl LinkSet {
     /// Handles an I/O error. A serial link hangs up when the peer loses power, so it is reopened immediately and
     /// silently. If it fails again soon after, the normal retry interval applies.
     pub(super) fn broken(&mut self, index: usize, error: &io::Error) -> Option<LinkStateChange> {
-        let (slot, now_ns) = (self.slots.get_mut(index)?, wait::monotonic_ns());
+        let slot = self.slots.get_mut(index)?;
+        let now_ns = wait::monotonic_ns();
         if !matches!(slot.line, LinkTransport::Serial(_)) || slot.retry_at_ns > now_ns {
             return Some(self.failed(index, error.to_string()));
         }
@@ -163,7 +165,9 @@ fn begin_opening(
     fallback: &ResolverFallback,
     bell: &WakeEvent,
 ) -> Result<BackgroundWork<LinkTransport>, LinkError> {
-    let (medium, services, fallback) = (medium.clone(), services.to_vec(), fallback.clone());
+    let medium = medium.clone();
+    let services = services.to_vec();
+    let fallback = fallback.clone();
     BackgroundWork::begin(Some(bell), move || opened(medium, &services, &fallback))
 }
 

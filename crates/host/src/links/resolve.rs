@@ -70,7 +70,8 @@ impl HostLookup {
             *self = HostLookup::Idle;
             return found.map(Some);
         }
-        let (name, fallback) = (host.to_owned(), fallback.clone());
+        let name = host.to_owned();
+        let fallback = fallback.clone();
         *self = HostLookup::UnderWay(BackgroundWork::begin(None, move || look_up(&name, v6, &fallback))?);
         Ok(None)
     }
@@ -124,7 +125,8 @@ fn default_route6(line: &str, interface: &str) -> Option<(u32, Ipv6Addr)> {
 /// Parses the metric and router of a default route in /proc/net/route. Addresses are in native byte order.
 fn default_route(line: &str) -> Option<(u32, Ipv4Addr)> {
     let mut fields = line.split_ascii_whitespace().skip(1);
-    let (to, router) = (fields.next()?, u32::from_str_radix(fields.next()?, 16).ok()?);
+    let to = fields.next()?;
+    let router = u32::from_str_radix(fields.next()?, 16).ok()?;
     let metric = fields.nth(3)?.parse().ok()?;
     let mask = fields.next()?;
     let whole = to == "00000000" && mask == "00000000" && router != 0;

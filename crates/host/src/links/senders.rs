@@ -65,7 +65,8 @@ impl PeerSources {
     /// node is.
     pub fn received(&mut self, medium: usize, message: &Message, from: IpAddr) {
         let Some(sender) = self.others.iter_mut().find(|sender| sender.node == message.from) else { return };
-        let (number, newest) = ((message.generation, message.sequence), sender.newest.entry(medium).or_default());
+        let number = (message.generation, message.sequence);
+        let newest = sender.newest.entry(medium).or_default();
         if number > *newest {
             *newest = number;
             self.learn(&message.from, from);

@@ -93,15 +93,17 @@ impl WitnessChannel {
     /// Opens the socket in the background, at start-up and whenever the witness stops responding.
     pub fn maintain(&mut self, bell: &WakeEvent, now_ns: u64) {
         if let Some(opened) = self.opening.as_ref().and_then(BackgroundWork::take) {
-            (self.opening, self.look_at_ns) = (None, now_ns + LOOK_AGAIN_NS);
+            self.opening = None;
+            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
             // Keep the old socket if the address is unchanged, because a response may be in flight.
             let moved = |new: &UdpClient| self.caller.as_ref().is_none_or(|old| old.peer() != new.peer());
             self.caller = opened.ok().filter(moved).or(self.caller.take());
         }
         if self.opening.is_none() && now_ns >= self.look_at_ns {
-            let (place, fallback) = (self.place.clone(), self.fallback.clone());
-            (self.opening, self.look_at_ns) =
-                (BackgroundWork::begin(Some(bell), move || place.open(&fallback)).ok(), now_ns + LOOK_AGAIN_NS);
+            let place = self.place.clone();
+            let fallback = self.fallback.clone();
+            self.opening = BackgroundWork::begin(Some(bell), move || place.open(&fallback)).ok();
+            self.look_at_ns = now_ns + LOOK_AGAIN_NS;
         }
     }
 
@@ -109,7 +111,8 @@ impl WitnessChannel {
     pub fn send(&mut self, datagram: &[u8]) {
         let gone = |error: std::io::Error| error.raw_os_error() == Some(rustix::io::Errno::NODEV.raw_os_error());
         if self.caller.as_ref().is_some_and(|caller| caller.send(datagram).is_err_and(gone)) {
-            (self.caller, self.look_at_ns) = (None, 0);
+            self.caller = None;
+            self.look_at_ns = 0;
         }
     }
 

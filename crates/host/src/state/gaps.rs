@@ -89,8 +89,8 @@ pub fn weeks(bytes: &[u8], today: Day) -> BTreeMap<NodeName, u64> {
 /// any, and checksum.
 pub fn text(book: &DailyGaps) -> String {
     let line = |node: &NodeName, (day, seen): (&Day, &ObservedGaps)| {
-        let pulse = if seen.probe_gap_ms > 0 { format!(" {}", seen.probe_gap_ms) } else { String::new() };
-        with_checksum(&format!("{node} {day} {} {}{pulse}", seen.worst_ms, seen.for_s))
+        let host_probe = if seen.probe_gap_ms > 0 { format!(" {}", seen.probe_gap_ms) } else { String::new() };
+        with_checksum(&format!("{node} {day} {} {}{host_probe}", seen.worst_ms, seen.for_s))
     };
     book.iter().flat_map(|(node, days)| days.iter().map(move |day| line(node, day))).collect()
 }
@@ -111,9 +111,11 @@ fn parse_line(line: &str) -> Option<(NodeName, Day, ObservedGaps)> {
     let mut words = verify_checksum(line)?.split(' ');
     let node = NodeName::new(words.next()?).ok()?;
     let mut number = || words.next()?.parse::<u64>().ok();
-    let (day, worst_ms, for_s) = (number()?, number()?, number()?);
-    let pulse_ms = words.next().map_or(Ok(0), str::parse).ok()?;
-    words.next().is_none().then_some((node, day, ObservedGaps { worst_ms, for_s, probe_gap_ms: pulse_ms }))
+    let day = number()?;
+    let worst_ms = number()?;
+    let for_s = number()?;
+    let host_probe_ms = words.next().map_or(Ok(0), str::parse).ok()?;
+    words.next().is_none().then_some((node, day, ObservedGaps { worst_ms, for_s, probe_gap_ms: host_probe_ms }))
 }
 
 #[cfg(test)]

@@ -13,7 +13,9 @@ pub fn text(pause: &MaintenanceRecord, now_ms: u64) -> String {
     let at = |left_ms: u32| now_ms.saturating_add(left_ms.into());
     let groups: Vec<String> = pause.groups.iter().map(|group| format!("{:08x}", group.0)).collect();
     let groups = if groups.is_empty() { "-".to_owned() } else { groups.join(",") };
-    let (number, until, echo) = (pause.number, at(pause.left_ms), at(pause.echo_ms));
+    let number = pause.number;
+    let until = at(pause.left_ms);
+    let echo = at(pause.echo_ms);
     with_checksum(&format!("{number} {now_ms} {until} {echo} {groups} {}", pause.why))
 }
 
@@ -25,7 +27,10 @@ pub fn parse(bytes: &[u8], now_ms: u64) -> Option<Option<MaintenanceRecord>> {
     let line = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?;
     let mut words = line.splitn(6, ' ');
     let mut number = || words.next()?.parse::<u64>().ok();
-    let (count, written, until, echo) = (number()?, number()?, number()?, number()?);
+    let count = number()?;
+    let written = number()?;
+    let until = number()?;
+    let echo = number()?;
     let groups = match words.next()? {
         "-" => Vec::new(),
         named => named.split(',').map(|id| u32::from_str_radix(id, 16).ok().map(GroupId)).collect::<Option<_>>()?,

@@ -134,7 +134,8 @@ impl DiskModel {
 impl ModelFile {
     /// Returns the possible contents after a power failure: garbage, or torn at any byte in three ways.
     fn may_hold(&self) -> Vec<Vec<u8>> {
-        let (whole, length) = (&self.content, self.content.len());
+        let whole = &self.content;
+        let length = self.content.len();
         if !self.dirty {
             return vec![whole.clone()];
         }

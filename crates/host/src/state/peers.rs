@@ -67,7 +67,8 @@ fn parse(bytes: &[u8]) -> (StoredPeers, Option<String>) {
 fn parse_line(line: &str) -> Option<(NodeName, StoredPeer)> {
     let mut words = verify_checksum(line)?.split(' ');
     let node = NodeName::new(words.next()?).ok()?;
-    let (life, number) = (Generation(words.next()?.parse().ok()?), Sequence(words.next()?.parse().ok()?));
+    let life = Generation(words.next()?.parse().ok()?);
+    let number = Sequence(words.next()?.parse().ok()?);
     let groups = words.next().into_iter().flat_map(|groups| groups.split(','));
     let unstopped = groups.map(|id| u32::from_str_radix(id, 16).ok().map(GroupId)).collect::<Option<_>>()?;
     words.next().is_none().then_some((node, StoredPeer { life, number, unstopped }))

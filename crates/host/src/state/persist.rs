@@ -54,7 +54,8 @@ fn save_identity<D: StateDisk>(
     kept: &PersistentState,
     written: &mut Vec<&'static str>,
 ) -> io::Result<()> {
-    let (life, uuid) = (read_parsed(store, LIFE, formats::life), read_parsed(store, UUID, formats::uuid));
+    let life = read_parsed(store, LIFE, formats::life);
+    let uuid = read_parsed(store, UUID, formats::uuid);
     if uuid.damage.is_some() || (uuid.value.is_none() && life.value.is_none()) {
         store.replace(UUID, &kept.uuid.0)?;
         written.push(UUID);

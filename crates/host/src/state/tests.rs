@@ -155,7 +155,8 @@ fn a_running_node_may_lose_power_at_every_write_of_hands() {
     let act = |disk: &DiskModel| drop(run(disk, 2000, 5678));
     let judge = |medium: &DiskImage, ended: bool| {
         let identity = starts_above(medium, if ended { 2000 } else { 1000 });
-        let (old, new) = (known(&heard(1234)), known(&heard(5678)));
+        let old = known(&heard(1234));
+        let new = known(&heard(5678));
         assert!(identity.known == new || (!ended && identity.known == old), "{:?}", identity.known);
         assert!([1001, 2001].contains(&identity.generation.0), "{}", identity.generation.0);
     };

@@ -51,7 +51,8 @@ fn write_as_printed(pair: &LabPair) -> Result<()> {
 
 /// Fixes the files on the home node and copies them to the standby.
 fn correct(pair: &LabPair) -> Result<LabOutput> {
-    let (home, standby) = (&pair.alpha.node, &pair.beta.node);
+    let home = &pair.alpha.node;
+    let standby = &pair.beta.node;
     let fix = home.run(&["systole", "check", "--fix"])?;
     std::fs::create_dir_all(standby.disk("/etc/ha.d"))?;
     for (name, _) in FILES {

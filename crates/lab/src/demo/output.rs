@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn steps_are_told_in_their_order_whichever_ends_first() {
-        let (mut told, mut out) = (OutputState { now: 1, ..OutputState::default() }, Vec::new());
+        let mut told = OutputState { now: 1, ..OutputState::default() };
+        let mut out = Vec::new();
         told.say(0, "hello", &mut out).unwrap();
         told.say(3, "third", &mut out).unwrap();
         told.end(3, &mut out).unwrap();

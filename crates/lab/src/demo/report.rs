@@ -66,7 +66,8 @@ impl DemoReport {
 
     /// Starts a step and prints its title.
     pub fn begin(&mut self, step: usize, title: &'static str) {
-        (self.step, self.title) = (step, title);
+        self.step = step;
+        self.title = title;
         self.print("");
         self.print(&format!("Step {step}: {title}"));
     }
@@ -93,7 +94,8 @@ impl DemoReport {
             let found = condition()?;
             if found.is_none() && told.elapsed() > self.script.progress_interval() {
                 told = Instant::now();
-                let (since, most) = (begin.elapsed().as_secs_f64(), limit.as_secs());
+                let since = begin.elapsed().as_secs_f64();
+                let most = limit.as_secs();
                 self.script.progress(self.step, &format!("  ... waiting for {what}: {since:.1} s (at most {most} s)"));
             }
             Ok(found)

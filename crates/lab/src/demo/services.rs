@@ -40,7 +40,8 @@ pub fn hung(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
 
 /// Waits until the home node serves again, and reports the outage. Fails if the standby served in between.
 fn report_restart(pair: &LabPair, report: &mut DemoReport, from: Instant, what: &str, bound: Duration) -> Result<()> {
-    let (home, standby) = (pair.alpha.name(), pair.beta.name());
+    let home = pair.alpha.name();
+    let standby = pair.beta.name();
     pair.page_of(report, home, from)?;
     pair.steady(report, home, 100)?;
     pair.only_holder(report, home)?;

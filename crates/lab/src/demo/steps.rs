@@ -22,7 +22,8 @@ const STARTUP_LIMIT: Duration = Duration::from_secs(2);
 
 /// Sends text over the serial link in both directions.
 pub fn serial(pair: &mut LabPair, report: &mut DemoReport) -> Result<()> {
-    let (home, standby) = (&pair.alpha.node, &pair.beta.node);
+    let home = &pair.alpha.node;
+    let standby = &pair.beta.node;
     for (here, there) in [(home, standby), (standby, home)] {
         // Use `exec`, so that killing this process leaves no reader on the port.
         let reader = here.spawn("cat", &["sh", "-c", "exec cat < /dev/ttyS0"])?;

@@ -95,7 +95,8 @@ impl AddressMonitor {
     /// # Errors
     /// Events were lost.
     pub fn now(&self) -> Result<Vec<String>> {
-        let (mut held, events) = (BTreeMap::new(), self.events()?);
+        let mut held = BTreeMap::new();
+        let events = self.events()?;
         for (_, machine, present) in events {
             held.insert(machine, present);
         }
@@ -128,7 +129,8 @@ impl AddressMonitor {
     }
 
     fn transitions(&self) -> Result<Vec<(Instant, String, bool)>> {
-        let (mut held, mut events) = (BTreeMap::new(), self.events()?);
+        let mut held = BTreeMap::new();
+        let mut events = self.events()?;
         events.retain(|(_, machine, present)| held.insert(machine.clone(), *present).unwrap_or(false) != *present);
         Ok(events)
     }
@@ -236,7 +238,8 @@ fn overlap(events: &[(Instant, String, bool)], from: Instant, until: Instant) ->
     let mut sorted: Vec<_> = events.iter().filter(|(at, ..)| *at <= until).collect();
     sorted.sort_by_key(|(at, ..)| *at);
     let mut held: BTreeMap<&str, bool> = BTreeMap::new();
-    let (mut total, mut last) = (Duration::ZERO, from);
+    let mut total = Duration::ZERO;
+    let mut last = from;
     for (at, machine, present) in sorted {
         let at = (*at).max(from);
         if held.values().filter(|present| **present).count() >= 2 {

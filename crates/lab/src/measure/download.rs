@@ -35,7 +35,8 @@ struct DownloadState {
 impl Download {
     pub(crate) fn start(client: &Namespace, address: IpAddr, path: &str) -> Result<Download> {
         let shared = Arc::new(DownloadState::default());
-        let (worker, network) = (Arc::clone(&shared), File::open(client.path("net"))?);
+        let worker = Arc::clone(&shared);
+        let network = File::open(client.path("net"))?;
         let request = format!("GET {path} HTTP/1.0\r\nHost: cluster\r\n\r\n");
         let thread = std::thread::Builder::new().name("download".into()).spawn(move || {
             enter_network(&network)?;
@@ -68,7 +69,8 @@ impl DownloadState {
         let mut stream = TcpStream::from(socket);
         stream.set_read_timeout(Some(SILENCE))?;
         stream.write_all(request.as_bytes())?;
-        let (mut page, mut piece) = (Vec::new(), [0u8; PIECE]);
+        let mut page = Vec::new();
+        let mut piece = [0u8; PIECE];
         loop {
             match stream.read(&mut piece).with_context(|| format!("the download failed after {} bytes", page.len()))? {
                 0 => break,

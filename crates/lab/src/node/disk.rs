@@ -48,7 +48,8 @@ pub fn format(base: &Path, name: &str) -> Result<()> {
     }
     create_dir(base).context("cannot create the machine's directory; is the name already in use?")?;
     create_dir(base.join("root"))?;
-    let (etc, var) = (base.join("disk/etc"), base.join("disk/var"));
+    let etc = base.join("disk/etc");
+    let var = base.join("disk/var");
     create_dir_all(&etc)?;
     copy(Path::new("/etc"), ETC, &etc)?;
     write(etc.join("hostname"), format!("{name}\n"))?;

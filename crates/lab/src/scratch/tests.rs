@@ -13,7 +13,8 @@ fn only_names_of_labs_have_an_owner() {
 
 #[test]
 fn two_directories_of_one_process_differ_and_vanish() {
-    let (a, b) = (LabDirectory::new().unwrap(), LabDirectory::new().unwrap());
+    let a = LabDirectory::new().unwrap();
+    let b = LabDirectory::new().unwrap();
     assert_ne!(a.path(), b.path());
     let kept = a.path().to_owned();
     std::fs::write(kept.join("file"), "x").unwrap();

@@ -82,7 +82,8 @@ fn a_port_whose_user_listens_to_the_signal_hangs_up_with_the_far_machine_and_is_
 }
 
 fn heard(line: &mut SerialLink, wanted: &[u8]) {
-    let (mut bytes, mut buffer) = (Vec::new(), [0; 64]);
+    let mut bytes = Vec::new();
+    let mut buffer = [0; 64];
     while bytes.len() < wanted.len() {
         let count = line.read(&mut buffer).unwrap().unwrap_or_default();
         bytes.extend_from_slice(&buffer[..count]);

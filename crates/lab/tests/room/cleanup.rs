@@ -20,7 +20,9 @@ struct RunningLab {
 
 fn hold(tmp: &Path) -> RunningLab {
     let mut child = Command::new(env!("CARGO_BIN_EXE_hold")).env("TMPDIR", tmp).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut processes, mut namespaces, mut directory) = (Vec::new(), BTreeSet::new(), None);
+    let mut processes = Vec::new();
+    let mut namespaces = BTreeSet::new();
+    let mut directory = None;
     for line in BufReader::new(child.stdout.take().unwrap()).lines() {
         let line = line.unwrap();
         match line.split_once(' ') {

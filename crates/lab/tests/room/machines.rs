@@ -196,7 +196,8 @@ fn a_power_cut_ends_page_and_holding_at_once() {
 #[test]
 fn two_labs_side_by_side_do_not_meet() {
     require_program("apache2ctl");
-    let ((_turn, here), (_same_turn, there)) = (pair(), pair());
+    let (_turn, here) = pair();
+    let (_same_turn, there) = pair();
     for (pair, node) in [(&here, &here.alpha), (&there, &there.beta)] {
         done(node, "apache2ctl start");
         take(node);

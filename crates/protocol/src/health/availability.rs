@@ -113,7 +113,8 @@ fn of_node<'a>(
 #[test]
 fn a_partition_is_an_outage_only_without_a_quorum() {
     let status = crate::samples::status();
-    let (me, peer) = (&status.node, status.nodes[1].name.clone());
+    let me = &status.node;
+    let peer = status.nodes[1].name.clone();
     let during = |partition| GroupStatus {
         partition: Some(partition),
         owners: Vec::new(),

@@ -45,7 +45,8 @@ pub(super) fn of_groups(groups: &[GroupStatus], now_ms: u64) -> Vec<StatusProble
 pub fn since(group: &GroupStatus, now_ms: u64) -> Option<String> {
     const DAY_MS: u64 = 86_400_000;
     let UptimePeriod { on, for_ms, exact } = group.period.as_ref()?;
-    let (began, long) = (LocalTimestamp::at(now_ms.saturating_sub(*for_ms)), span(*for_ms));
+    let began = LocalTimestamp::at(now_ms.saturating_sub(*for_ms));
+    let long = span(*for_ms);
     Some(match (on, exact) {
         (Some(_), true) if *for_ms < DAY_MS => format!("since {} ({long})", began.time()),
         (Some(_), true) => format!("since {} {} ({long})", began.date(), began.minute()),

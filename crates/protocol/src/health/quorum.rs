@@ -5,21 +5,21 @@ use crate::time::span;
 use systole_core::status::{QuorumStatus, VoterStatus};
 use systole_core::{ClusterStatus, NodeState, QuorumRule};
 
-pub(super) fn quorum_problems(voices: &QuorumStatus) -> Vec<StatusProblem> {
+pub(super) fn quorum_problems(quorum: &QuorumStatus) -> Vec<StatusProblem> {
     let mut all = Vec::new();
-    if voices.quorum_lost {
+    if quorum.quorum_lost {
         all.push(down!(
             "this node has lost quorum and removed its service addresses until a peer or the witness answers; \
              check its network"
         ));
     }
-    if voices.vouched {
+    if quorum.vouched {
         all.push(degraded!(
             "this node is running without quorum (forced by takeover --now, or the other nodes were shut down); \
              bring a node or the witness back"
         ));
     }
-    all.extend(voices.voters.iter().filter_map(|VoterStatus { name, witness, trouble, .. }| {
+    all.extend(quorum.voters.iter().filter_map(|VoterStatus { name, witness, trouble, .. }| {
         let why = trouble.as_ref()?;
         Some(match witness {
             true => degraded!("the witness {name} is not usable: {why}; for details, run: systole witness test"),
@@ -72,9 +72,9 @@ pub fn rule(rule: QuorumRule) -> &'static str {
 }
 
 /// Describes a voter's latest vote and its age.
-pub fn describe_vote(voice: &VoterStatus) -> String {
-    let Some(age) = voice.last_response_ms.map(span) else { return "has not answered yet".to_owned() };
-    let says = voice
+pub fn describe_vote(voter: &VoterStatus) -> String {
+    let Some(age) = voter.last_response_ms.map(span) else { return "has not answered yet".to_owned() };
+    let says = voter
         .out
         .as_ref()
         .map_or_else(|| "votes to exclude no node".to_owned(), |out| format!("votes to exclude {out}"));

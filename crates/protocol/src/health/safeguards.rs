@@ -77,7 +77,8 @@ fn replica_is_shown_by_the_name_of_its_group() {
 fn a_fence_without_evidence_degrades_the_status() {
     use systole_core::readiness::FencePoll;
     let mut status = crate::samples::status();
-    let (peer, test) = (status.nodes[1].name.clone(), systole_core::readiness::FenceTestResult::Passed);
+    let peer = status.nodes[1].name.clone();
+    let test = systole_core::readiness::FenceTestResult::Passed;
     for (poll, code) in [(FencePoll::Pending, crate::exit::DEGRADED), (FencePoll::Answered { age_ms: 5 }, 0)] {
         status.safeguards = vec![SafeguardCheck::of_fence("the fence of beta".into(), &peer, &test, poll)];
         assert_eq!(super::worst(&super::problems(&status, 0)), code);

@@ -202,7 +202,9 @@ mod tests {
         let rule = |line: &str| {
             let words: Vec<&str> = line.split_whitespace().collect();
             let list = |index: usize| words[index].split(',').map(str::to_owned).collect();
-            let (kind, address, method) = (words[0].into(), words[3].into(), words[words.len() - 1].into());
+            let kind = words[0].into();
+            let address = words[3].into();
+            let method = words[words.len() - 1].into();
             HbaRule {
                 kind,
                 databases: list(1),
@@ -218,7 +220,8 @@ mod tests {
 
     #[test]
     fn a_rejection_matters_if_only_the_replica_has_it_and_a_rule_follows() {
-        let (open, closed) = (parse("host all all all md5"), parse("host all app all reject; host all all all md5"));
+        let open = parse("host all all all md5");
+        let closed = parse("host all app all reject; host all all all md5");
         assert!(extra_rejection(&open, &closed).is_some());
         assert_eq!(extra_rejection(&closed, &closed), None);
         assert_eq!(extra_rejection(&open, &parse("host all all all md5; host all all all reject")), None);

@@ -169,7 +169,8 @@ mod tests {
     fn a_primary_is_in_sync_only_if_the_peer_has_every_commit_that_did_not_wait() {
         let sender = |host: &str, at, synchronous| WalSender { host: Some(host.into()), flushed: Lsn(at), synchronous };
         let peer = |at| sender("peer", at, true);
-        let (overridden, several) = (Some(PgFinding::NotSynchronous), Some(PgFinding::SeveralReplicas));
+        let overridden = Some(PgFinding::NotSynchronous);
+        let several = Some(PgFinding::SeveralReplicas);
         for (names, standalone, since, senders, state, finding) in [
             (SYNCHRONOUS, false, Some(50), vec![peer(50)], InSync, None),
             (SYNCHRONOUS, false, Some(50), vec![peer(10), peer(60)], InSync, None),

@@ -37,7 +37,8 @@ pub fn port(cluster: &PgCluster) -> u16 {
 }
 
 fn conninfo(cluster: &PgCluster, host: &str) -> String {
-    let (port, passfile) = (port(cluster).to_string(), cluster.password_file());
+    let port = port(cluster).to_string();
+    let passfile = cluster.password_file();
     let target = session::conninfo(&[("host", host), ("port", &port), ("passfile", &passfile.to_string_lossy())]);
     format!("{target} user=systole connect_timeout=3 tcp_user_timeout=10000 keepalives_idle=5 keepalives_interval=2")
 }

@@ -46,7 +46,8 @@ impl SimWorld {
         }
         let lifetime = u64::from(self.plan.lifetime_s().unwrap_or(0)) * SECOND;
         let first = !self.resume_renewing(index).is_empty();
-        let (now, node) = (self.now, &mut self.nodes[index]);
+        let now = self.now;
+        let node = &mut self.nodes[index];
         if first || now - node.renewed_at >= lifetime / 4 {
             node.renewed_at = now;
         }
@@ -132,7 +133,8 @@ impl SimWorld {
 
     /// Checks S1 during a daemon restart: no peer starts a group that was left running before its addresses expire.
     pub(crate) fn check_left(&mut self, index: usize, other: usize, group: usize) {
-        let (me, there) = (&self.nodes[index], &self.nodes[other]);
+        let me = &self.nodes[index];
+        let there = &self.nodes[other];
         // A freeze prolongs the addresses, which no message can prevent.
         let stood = there.frozen.is_some() || there.clock.stood > 0 || me.clock.stood > 0;
         let left = |right: SimAddressLifetime| right.ground == LifetimeReason::Restart;

@@ -19,8 +19,10 @@ impl SimWorld {
         }
         self.reset_replicas(index, true);
         let node = &mut self.nodes[index];
-        (node.pending_writes, node.unkept) = (0, false);
-        (node.core, node.refuses_from) = (None, None);
+        node.pending_writes = 0;
+        node.unkept = false;
+        node.core = None;
+        node.refuses_from = None;
         node.incarnation += 1;
         node.hands_incarnation += 1;
         node.hands_up = false;
@@ -74,7 +76,8 @@ impl SimWorld {
     /// Schedules a restart within `longest_ms`, if a service manager is simulated.
     pub(crate) fn start_again(&mut self, index: usize, longest_ms: u64) {
         if self.restarts {
-            let (life, pause) = (self.nodes[index].incarnation, self.duration(500, longest_ms));
+            let life = self.nodes[index].incarnation;
+            let pause = self.duration(500, longest_ms);
             self.push(self.now + pause, ScheduledEvent::Boot { node: index, life });
         }
     }

@@ -64,7 +64,8 @@ impl SimWorld {
 
     pub(crate) fn request_fence(&mut self, node: usize, victim: &NodeName, shoot: bool) {
         let Some(at) = self.nodes.iter().position(|other| other.name == *victim) else { return };
-        let (hands_life, takes) = (self.nodes[node].hands_incarnation, self.duration(200, 2000));
+        let hands_life = self.nodes[node].hands_incarnation;
+        let takes = self.duration(200, 2000);
         self.push(self.now + takes, ScheduledEvent::Fence(SimFenceRequest { node, hands_life, at, shoot }));
     }
 
@@ -85,7 +86,8 @@ impl SimWorld {
             self.trace(|w| format!("{}: is fenced by {}", w.nodes[at].name, w.nodes[node].name));
             self.power_cut(at, Some(BOOT));
         }
-        let (victim, off) = (self.nodes[at].name.clone(), off.map_err(str::to_owned));
+        let victim = self.nodes[at].name.clone();
+        let off = off.map_err(str::to_owned);
         self.input(node, Input::Reply(NetworkResponse::Fenced { node: victim, off }));
     }
 

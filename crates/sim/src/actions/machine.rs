@@ -30,7 +30,8 @@ impl SimWorld {
             StateDamage::Lost => {
                 node.disk.generation = 0;
                 node.disk.peers.clear();
-                (node.disk.pause, node.disk.agreed) = (None, None);
+                node.disk.pause = None;
+                node.disk.agreed = None;
                 node.disk.rights.clear();
                 // The node's UUID is stored in one of the lost files.
                 node.disk.identity = node.disk.identity.wrapping_add(16);
@@ -108,8 +109,10 @@ impl SimWorld {
     pub(crate) fn take_away(&mut self, index: usize, group: usize) {
         let resource = &mut self.nodes[index].resources[group];
         if resource.holds && resource.job.is_none() && resource.found == GroupCondition::Running {
-            (resource.holds, resource.found) = (false, GroupCondition::Partial);
-            (resource.lied, resource.taken_away) = (true, true);
+            resource.holds = false;
+            resource.found = GroupCondition::Partial;
+            resource.lied = true;
+            resource.taken_away = true;
             self.trace(|w| format!("{}: an operator stops group {group} by hand", w.nodes[index].name));
         }
     }

@@ -9,7 +9,8 @@ use systole_core::{Input, MaintenanceRecord};
 impl SimWorld {
     /// Records whether the core is in maintenance after an input.
     pub(crate) fn note_maintenance(&mut self, index: usize) {
-        let (now, node) = (self.now, &mut self.nodes[index]);
+        let now = self.now;
+        let node = &mut self.nodes[index];
         let left = nanos(node.core.as_ref().map(NodeLogic::maintenance_left).unwrap_or_default());
         if left > 0 {
             let end = node.maintained.map_or(0, |(_, end)| end);

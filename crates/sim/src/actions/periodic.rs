@@ -41,7 +41,8 @@ impl SimWorld {
     pub(crate) fn next_fault_phase(&mut self, id: u64) {
         let Some(rhythm) = self.periodic_faults.iter_mut().find(|r| r.id == id) else { return };
         rhythm.on = !rhythm.on;
-        let (trouble, on) = (rhythm.trouble, rhythm.on);
+        let trouble = rhythm.trouble;
+        let on = rhythm.on;
         let span = self.begin_fault_phase(trouble, on);
         self.push(self.now + span, ScheduledEvent::Turn { id });
     }

@@ -112,7 +112,9 @@ impl SimWorld {
     pub(crate) fn promote(&mut self, node: usize, group: usize) {
         if self.plan.groups()[group].replica.is_some() && !self.writes(node, group) {
             let half = &mut self.data[group].replicas[node];
-            (half.alone, half.follows, half.has_followed) = (false, false, false);
+            half.alone = false;
+            half.follows = false;
+            half.has_followed = false;
             half.steer.iter_mut().for_each(|(_, done)| *done = false);
         }
     }
@@ -152,7 +154,8 @@ impl SimWorld {
     }
 
     fn run_verbs(&mut self, node: usize, group: usize, meet: bool) {
-        let (writes, source) = (self.writes(node, group), meet && self.writes(1 - node, group));
+        let writes = self.writes(node, group);
+        let source = meet && self.writes(1 - node, group);
         let data = &mut self.data[group];
         if !self.nodes[node].hands_up {
             return;
@@ -194,8 +197,8 @@ impl SimWorld {
             let position = at_rest.then_some(LogPosition { timeline: 1, offset: halves[node].has });
             facts.data = DataState { identity: Some(1), position, origin: false, follower: halves[node].has_followed };
         }
-        let (half, sight) =
-            (&mut self.data[group].replicas[node], ReplicaObservation { serial: steer.serial, writes, fit, facts });
+        let half = &mut self.data[group].replicas[node];
+        let sight = ReplicaObservation { serial: steer.serial, writes, fit, facts };
         half.steer = Some((steer, true));
         if half.told.replace(sight.clone()).as_ref() != Some(&sight) {
             self.input(node, Input::ReplicaObserved { group: self.plan.groups()[group].id, sight });
@@ -204,8 +207,10 @@ impl SimWorld {
 
     /// Commits a write if the node can, and checks D1: a primary that commits has all earlier committed writes.
     fn commit(&mut self, node: usize, group: usize, meet: bool) {
-        let (streams, sound) = (self.streams(node, group, meet), self.nodes[node].resources[group].down.is_none());
-        let (writes, late) = (self.writes(node, group), self.random.chance(500));
+        let streams = self.streams(node, group, meet);
+        let sound = self.nodes[node].resources[group].down.is_none();
+        let writes = self.writes(node, group);
+        let late = self.random.chance(500);
         let risk = self.plan.groups()[group].replica.is_some_and(|copy| copy.risk);
         let data = &mut self.data[group];
         let alone = data.replicas[node].alone;

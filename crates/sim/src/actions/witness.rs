@@ -61,7 +61,8 @@ pub(crate) enum WitnessTraffic {
 
 impl SimWitness {
     pub(crate) fn of(plan: &ClusterPlan) -> SimWitness {
-        let (folder, ailments) = (SimStore::marked(1), WitnessFaultCounts::default());
+        let folder = SimStore::marked(1);
+        let ailments = WitnessFaultCounts::default();
         SimWitness {
             machine: machine(plan, 1, 0),
             lives: 1,
@@ -76,8 +77,10 @@ impl SimWitness {
     }
 
     pub(crate) fn repair(&mut self, now: u64) {
-        (self.faults, self.troubled_at) = (WitnessFaultCounts::default(), Some(now));
-        (self.cache, self.backup) = (None, None);
+        self.faults = WitnessFaultCounts::default();
+        self.troubled_at = Some(now);
+        self.cache = None;
+        self.backup = None;
     }
 
     /// Does each node see a store of its own, outside a trial of readiness? Both can then get the same write grant.
@@ -122,7 +125,8 @@ impl SimWorld {
                 None
             }
             LastingFault::Witness(SimWitnessFault::Cached) => {
-                (self.witness.cache, self.witness.misled) = (on.then(|| self.witness.folder.clone()), true);
+                self.witness.cache = on.then(|| self.witness.folder.clone());
+                self.witness.misled = true;
                 None
             }
             LastingFault::Witness(SimWitnessFault::Restored) => {
@@ -130,7 +134,8 @@ impl SimWorld {
                 if let Some(backup) = backup
                     && !on
                 {
-                    (self.witness.folder, self.witness.misled) = (backup, true);
+                    self.witness.folder = backup;
+                    self.witness.misled = true;
                 }
                 None
             }
@@ -149,7 +154,8 @@ impl SimWorld {
             witness.machine.take().and_then(|machine| machine.grants).filter(|_| witness.lives.is_multiple_of(2));
         witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
         witness.machine.iter_mut().for_each(|machine| machine.grants.clone_from(&book));
-        (witness.folder, witness.troubled_at) = (SimStore::marked(witness.lives as u32), Some(self.now));
+        witness.folder = SimStore::marked(witness.lives as u32);
+        witness.troubled_at = Some(self.now);
     }
 
     /// Is a witness machine timing the silence of a node? Its clock stops during a jump, so none is allowed then.

@@ -12,7 +12,8 @@ pub fn generate_data(seed: u64) -> SimScript {
     while script.plan.count() != 2 {
         script = generate_script(random.number());
     }
-    let (plan, fenced) = (&mut script.plan, random.chance(350));
+    let plan = &mut script.plan;
+    let fenced = random.chance(350);
     if !fenced || random.chance(500) {
         plan.add_replica(0, random.chance(100));
     }

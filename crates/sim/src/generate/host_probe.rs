@@ -21,7 +21,8 @@ pub fn generate_host_probe(seed: u64) -> SimScript {
 fn act(random: &mut SeededRandom) -> SimAction {
     // As many pauses of a tenth of a second as of ten seconds.
     let longest_ms = 50 << random.below(9);
-    let (node, ms) = (random.index(2), 1 + random.below(longest_ms));
+    let node = random.index(2);
+    let ms = 1 + random.below(longest_ms);
     let trouble = match random.below(14) {
         0..3 => return SimAction::Freeze { node, ms, told: false },
         3 | 4 => return SimAction::Pause { node, ms },

@@ -18,7 +18,8 @@ pub fn generate_interruption(seed: u64) -> SimScript {
     let mut plan = pair(&mut random);
     // As many interruptions of half a second as of half a minute.
     let longest_ms = 500 << random.below(7);
-    let (node, ms) = (random.index(2), 1 + random.below(longest_ms));
+    let node = random.index(2);
+    let ms = 1 + random.below(longest_ms);
     let lasting = |trouble, ms| SimAction::Fault { trouble, ms: Some(ms) };
     let blocked = lasting(LastingFault::Port { node, link: 0 }, ms);
     let events = match random.below(8) {
@@ -51,7 +52,8 @@ fn pair(random: &mut SeededRandom) -> ClusterPlan {
     let mut plan = plain_pair(random);
     let links = if random.chance(600) { 1 } else { plan.links.len() };
     plan.links.truncate(links);
-    (plan.neighbours, plan.start_ms) = (true, Some(50 + random.below(8000)));
+    plan.neighbours = true;
+    plan.start_ms = Some(50 + random.below(8000));
     for settings in &mut plan.settings {
         settings.host_probe = true;
         settings.links.truncate(links);

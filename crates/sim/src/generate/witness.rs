@@ -61,8 +61,8 @@ pub(super) fn plain_pair(random: &mut SeededRandom) -> ClusterPlan {
 pub fn generate_harmless(seed: u64) -> (SimScript, SimScript) {
     let mut random = SeededRandom::new(seed);
     let plan = plain_pair(&mut random);
-    let (boots, mut acts) =
-        ((0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect(), Vec::new());
+    let boots = (0..2).map(|node| TimedAction { at_ms: 0, act: SimAction::Boot { node } }).collect();
+    let mut acts = Vec::new();
     for _ in 0..2 + random.below(5) {
         let trouble = match random.below(7) {
             0..3 => LastingFault::Loss { per_mille: 1 + random.below(200) },

@@ -318,8 +318,11 @@ impl HeartbeatModel {
         let lacking = OwnershipBits::ALL.minus(self.books.held);
         self.books.held = OwnershipBits::ALL;
         self.books.claimed = OwnershipBits::NONE;
-        (self.books.other_stable, self.books.phase) = (true, ModelPhase::Stable);
-        (self.books.standby, self.books.due, self.books.thinks_of_failback) = (ModelStandby::Not, true, false);
+        self.books.other_stable = true;
+        self.books.phase = ModelPhase::Stable;
+        self.books.standby = ModelStandby::Not;
+        self.books.due = true;
+        self.books.thinks_of_failback = false;
         self.books.then.clear();
         self.run(JobKind::Start, lacking, why);
         self.books.then.push_back(AfterScripts::Report);

@@ -151,12 +151,14 @@ impl SimWorld {
         let calm = |at: Option<u64>| at.is_none_or(|at| at < since);
         let wires = (0..self.links.len())
             .all(|link| calm(self.wire(index, other, link).broken_at) && calm(self.wire(other, index, link).broken_at));
-        let (here, there) = (&self.nodes[index], &self.nodes[other]);
+        let here = &self.nodes[index];
+        let there = &self.nodes[other];
         // A node whose clock was frozen mistakes an old result for a new one.
         let lossy = lossy || here.clock.stood > 0 && here.away_at.is_some_and(|at| at >= since);
         let settled = there.away_at.is_none_or(|at| at < since) && there.resources[group].held_since < since;
         if !lossy && wires && settled && self.answers(index, other, group) {
-            let (me, holder) = (self.nodes[index].name.clone(), self.nodes[other].name.clone());
+            let me = self.nodes[index].name.clone();
+            let holder = self.nodes[other].name.clone();
             let address = self.address(group);
             let silent = nanos(self.plan.timing().deadtime()) / MS;
             let what = format!(

@@ -145,24 +145,25 @@ impl SimWorld {
     pub(crate) fn end_examination(&mut self, index: usize, other: usize, answered: bool) {
         let witnessed = self.plan.neighbours && self.is_reached(index, 0) && self.neighbour_responds();
         // A host that has returned in the meantime answers the last probe.
-        let pulse = if answered || self.plan.arp_suppression || self.is_there(index, other, 20) {
+        let host_probe = if answered || self.plan.arp_suppression || self.is_there(index, other, 20) {
             HostCheckResult::Beats
         } else {
             HostCheckResult::None { witnessed }
         };
         let own = self.nodes[index].own_time(self.now);
         let heard_own = self.oracle.last_heard_own(index, other);
-        self.oracle.watches[index].note_host_probe(other, pulse, own, heard_own);
-        self.trace(|w| format!("{}: probed the host of {}: {pulse:?}", w.nodes[index].name, w.nodes[other].name));
+        self.oracle.watches[index].note_host_probe(other, host_probe, own, heard_own);
+        self.trace(|w| format!("{}: probed the host of {}: {host_probe:?}", w.nodes[index].name, w.nodes[other].name));
         let node = self.nodes[other].name.clone();
-        self.input(index, Input::Reply(NetworkResponse::HostChecked { node, result: pulse }));
+        self.input(index, Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }));
     }
 
     /// Starts probing the neighbours on these interfaces. An empty list stops the probes.
     pub(crate) fn begin_neighbour_probes(&mut self, index: usize, interfaces: Vec<String>) {
         let node = &mut self.nodes[index];
         let id = node.view.looks.1 + 1;
-        (node.view.looks, node.view.reported) = ((interfaces, id), None);
+        node.view.looks = (interfaces, id);
+        node.view.reported = None;
         let hands_life = node.hands_incarnation;
         self.push(self.now + ROUND, ScheduledEvent::NeighbourProbe { node: index, hands_life, id });
     }

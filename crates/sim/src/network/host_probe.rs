@@ -71,53 +71,62 @@ impl SimWorld {
     /// Resumes each resting probe, in its original phase, if its next request may go unanswered.
     pub(crate) fn resume_host_probes(&mut self) {
         for (index, other) in pairs(self.nodes.len()) {
-            let Some(mut pulse) =
-                self.nodes[index].view.host_probes[other].take_if(|pulse| pulse.step == SimProbeStep::Rest)
+            let Some(mut host_probe) =
+                self.nodes[index].view.host_probes[other].take_if(|host_probe| host_probe.step == SimProbeStep::Rest)
             else {
                 continue;
             };
-            if !self.is_calm() || !pulse.links.iter().any(|link| self.hosts_connected(index, other, *link)) {
-                let period = nanos(pulse.pulser.pause());
-                pulse.answered_at += (self.now - pulse.answered_at) / period * period;
-                (pulse.step, pulse.next) = (SimProbeStep::Ask, pulse.answered_at + period);
-                self.push(pulse.next, ScheduledEvent::HostProbe { node: index, other });
+            if !self.is_calm() || !host_probe.links.iter().any(|link| self.hosts_connected(index, other, *link)) {
+                let period = nanos(host_probe.pulser.pause());
+                host_probe.answered_at += (self.now - host_probe.answered_at) / period * period;
+                (host_probe.step, host_probe.next) = (SimProbeStep::Ask, host_probe.answered_at + period);
+                self.push(host_probe.next, ScheduledEvent::HostProbe { node: index, other });
             }
-            self.nodes[index].view.host_probes[other] = Some(pulse);
+            self.nodes[index].view.host_probes[other] = Some(host_probe);
         }
     }
 
     /// The period of a host probe that has nothing to report until the world changes; `None` if it may report something.
     pub(crate) fn idle_host_probe_period(&mut self, index: usize, other: usize) -> Option<u64> {
-        let pulse = self.nodes[index].view.host_probes[other].as_ref();
-        let Some(pulse) = pulse.filter(|pulse| pulse.step != SimProbeStep::Rest) else { return Some(1) };
-        let (mut pulser, links) = (pulse.pulser, pulse.links.clone());
-        let reported = pulse.coming.is_empty() && (0..MISSES_TO_REPORT).all(|_| pulser.note(None).is_none());
+        let host_probe = self.nodes[index].view.host_probes[other].as_ref();
+        let Some(host_probe) = host_probe.filter(|host_probe| host_probe.step != SimProbeStep::Rest) else {
+            return Some(1);
+        };
+        let mut pulser = host_probe.pulser;
+        let links = host_probe.links.clone();
+        let reported = host_probe.coming.is_empty() && (0..MISSES_TO_REPORT).all(|_| pulser.note(None).is_none());
         let unreachable = !links.into_iter().any(|link| self.hosts_connected(index, other, link));
         (reported && unreachable).then(|| nanos(pulser.timeout() + pulser.pause()))
     }
 
     pub(crate) fn step_host_probe(&mut self, index: usize, other: usize) {
-        let (now, node) = (self.now, &mut self.nodes[index]);
-        let due = node.view.host_probes[other].take_if(|pulse| pulse.step != SimProbeStep::Rest && pulse.next <= now);
-        let Some(mut pulse) = due.filter(|pulse| pulse.hands_life == node.hands_incarnation && node.hands_up) else {
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        let due = node.view.host_probes[other]
+            .take_if(|host_probe| host_probe.step != SimProbeStep::Rest && host_probe.next <= now);
+        let Some(mut host_probe) =
+            due.filter(|host_probe| host_probe.hands_life == node.hands_incarnation && node.hands_up)
+        else {
             return;
         };
         let mut echo = None;
-        if pulse.step == SimProbeStep::Ask {
-            self.send_host_probe(index, other, &mut pulse);
-            let first = pulse.coming.iter().map(|(at, _)| *at).fold(now + nanos(pulse.pulser.timeout()), u64::min);
-            (pulse.step, pulse.next) = (SimProbeStep::Listen, first.max(now));
+        if host_probe.step == SimProbeStep::Ask {
+            self.send_host_probe(index, other, &mut host_probe);
+            let first =
+                host_probe.coming.iter().map(|(at, _)| *at).fold(now + nanos(host_probe.pulser.timeout()), u64::min);
+            host_probe.step = SimProbeStep::Listen;
+            host_probe.next = first.max(now);
         } else {
-            let answer = pulse.coming.iter().find(|(at, _)| *at <= now).map(|(_, protocol)| *protocol);
-            pulse.coming.retain(|(at, _)| *at > now);
-            pulse.answered_at = answer.map_or(pulse.answered_at, |_| now);
-            echo = pulse.pulser.note(answer);
-            let is_steady = answer.is_some() && !pulse.pulser.pause().is_zero() && self.plan.icmp_limit.is_none();
-            pulse.step = if is_steady && self.is_calm() { SimProbeStep::Rest } else { SimProbeStep::Ask };
-            pulse.next = now + nanos(pulse.pulser.pause());
+            let answer = host_probe.coming.iter().find(|(at, _)| *at <= now).map(|(_, protocol)| *protocol);
+            host_probe.coming.retain(|(at, _)| *at > now);
+            host_probe.answered_at = answer.map_or(host_probe.answered_at, |_| now);
+            echo = host_probe.pulser.note(answer);
+            let is_steady = answer.is_some() && !host_probe.pulser.pause().is_zero() && self.plan.icmp_limit.is_none();
+            host_probe.step = if is_steady && self.is_calm() { SimProbeStep::Rest } else { SimProbeStep::Ask };
+            host_probe.next = now + nanos(host_probe.pulser.pause());
         }
-        self.push(pulse.next, ScheduledEvent::HostProbe { node: index, other });
-        self.nodes[index].view.host_probes[other] = Some(pulse);
+        self.push(host_probe.next, ScheduledEvent::HostProbe { node: index, other });
+        self.nodes[index].view.host_probes[other] = Some(host_probe);
         self.resume_host_probes();
         if let Some(echo) = echo {
             self.trace(|w| format!("{}: host probe of {}: {echo:?}", w.nodes[index].name, w.nodes[other].name));
@@ -138,26 +147,27 @@ impl SimWorld {
         admits
     }
 
-    fn send_host_probe(&mut self, index: usize, other: usize, pulse: &mut SimHostProbe) {
-        let ways = pulse.links.iter().filter(|link| self.hosts_connected(index, other, **link)).count();
-        pulse.reached_since = if ways > 0 { pulse.reached_since.or(Some(self.now)) } else { None };
+    fn send_host_probe(&mut self, index: usize, other: usize, host_probe: &mut SimHostProbe) {
+        let ways = host_probe.links.iter().filter(|link| self.hosts_connected(index, other, **link)).count();
+        host_probe.reached_since = if ways > 0 { host_probe.reached_since.or(Some(self.now)) } else { None };
         for _ in 0..ways {
             let echoes =
-                self.plan.icmp && pulse.pulser.wants_ping() && self.admits_icmp(other) && self.admits_icmp(index);
+                self.plan.icmp && host_probe.pulser.wants_ping() && self.admits_icmp(other) && self.admits_icmp(index);
             let protocol = echoes
                 .then_some(HostProbeProtocol::Icmp)
-                .or(pulse.pulser.wants_arp().then_some(HostProbeProtocol::Arp));
-            let lost = pulse.dice.chance(self.conditions.loss) || pulse.dice.chance(self.conditions.loss);
-            let arrives = self.now + 2 * pulse.dice.below(self.conditions.delay_ms * MS + 1);
+                .or(host_probe.pulser.wants_arp().then_some(HostProbeProtocol::Arp));
+            let lost = host_probe.dice.chance(self.conditions.loss) || host_probe.dice.chance(self.conditions.loss);
+            let arrives = self.now + 2 * host_probe.dice.below(self.conditions.delay_ms * MS + 1);
             if !lost && let Some(protocol) = protocol {
-                pulse.coming.push((arrives, protocol));
+                host_probe.coming.push((arrives, protocol));
             }
         }
     }
 
     /// Checks S5 when a node starts a group at the moment at which the host probe declares the peer dead.
     pub(crate) fn check_host_probe(&mut self, index: usize, group: GroupId) {
-        let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
+        let node = &self.nodes[index];
+        let watch = &self.oracle.watches[index];
         let Some(NodeLogic::Systole(core)) = &node.core else { return };
         let Some(GroupDecision { silence, from: Some(from), .. }) = core.decision(group) else { return };
         let Some(other) = self.nodes.iter().position(|node| node.name == *from) else { return };
@@ -174,16 +184,16 @@ impl SimWorld {
         if node.away_at == Some(self.now) {
             return;
         }
-        let Some(pulse) = &node.view.host_probes[other] else { return };
+        let Some(host_probe) = &node.view.host_probes[other] else { return };
         let needed = (2 * watch.probe_gap_ms.max(200) + 200) * MS / 100 * 98;
         let witnessed =
             watch.host_probes_since(other, None).any(|found| found == HostCheckResult::None { witnessed: true });
-        let why = if pulse.reached_since.is_some_and(|since| since <= pulse.answered_at) {
+        let why = if host_probe.reached_since.is_some_and(|since| since <= host_probe.answered_at) {
             "the peer was reachable throughout".to_owned()
-        } else if self.now - pulse.answered_at < needed {
+        } else if self.now - host_probe.answered_at < needed {
             format!(
                 "the peer replied {} ms ago, but {} ms of silence are required",
-                (self.now - pulse.answered_at) / MS,
+                (self.now - host_probe.answered_at) / MS,
                 needed / MS
             )
         } else if !witnessed {

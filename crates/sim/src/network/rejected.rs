@@ -31,7 +31,8 @@ impl KnownSources {
 impl SimWorld {
     /// Reports a rejected frame to the core, subject to the rate limit.
     pub(crate) fn refuse(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8], why: RejectReason) {
-        let (nodes, pause) = (&self.nodes, PAUSE_NS.min(self.keepalive_ns()));
+        let nodes = &self.nodes;
+        let pause = PAUSE_NS.min(self.keepalive_ns());
         let me = &nodes[to].name;
         let others = || nodes.iter().map(|node| &node.name).filter(|name| *name != me);
         let (node, placed) = match self.links[link].1 {

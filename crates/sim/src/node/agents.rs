@@ -122,8 +122,15 @@ impl SimResource {
     /// Resets the state after a power failure.
     pub(crate) fn vanish(&mut self) {
         self.expired = None;
-        (self.holds, self.found, self.job) = (false, GroupCondition::Stopped, None);
-        (self.lied, self.taken_away, self.down) = (false, false, None);
-        (self.warm, self.told, self.lifetime, self.withheld) = (false, None, None, false);
+        self.holds = false;
+        self.found = GroupCondition::Stopped;
+        self.job = None;
+        self.lied = false;
+        self.taken_away = false;
+        self.down = None;
+        self.warm = false;
+        self.told = None;
+        self.lifetime = None;
+        self.withheld = false;
     }
 }

@@ -55,13 +55,15 @@ impl SimWorld {
         };
         let now = self.now;
         let resource = &mut self.nodes[index].resources[group];
-        (resource.job, resource.newest) = (Some((job.id, job.kind)), newest);
+        resource.job = Some((job.id, job.kind));
+        resource.newest = newest;
         resource.taken_away &= job.kind == JobKind::Inspect;
         resource.expired = None;
         if job.kind == JobKind::Start {
             resource.held_since = if resource.holds { resource.held_since } else { now };
             // From the first moment of a start the address may be there.
-            (resource.holds, resource.lifetime) = (true, None);
+            resource.holds = true;
+            resource.lifetime = None;
             if resource.found == GroupCondition::Stopped {
                 resource.found = GroupCondition::Partial;
             }
@@ -85,7 +87,8 @@ impl SimWorld {
         if self.nodes[index].resources[group].job == Some((id, JobKind::Start)) && self.keeps_primary(index, group) {
             return self.push(self.now + 50 * MS, ScheduledEvent::JobEnds { node: index, hands_life, group, id });
         }
-        let (is_warm, bound) = (self.is_warm(group), self.plan.bound);
+        let is_warm = self.is_warm(group);
+        let bound = self.plan.bound;
         let node = &mut self.nodes[index];
         if node.hands_incarnation != hands_life {
             return;
@@ -130,7 +133,8 @@ impl SimWorld {
     pub(crate) fn hands_begin(&mut self, index: usize) {
         let look = self.duration(10, 300);
         let node = &self.nodes[index];
-        let (life, hands_life) = (node.incarnation, node.hands_incarnation);
+        let life = node.incarnation;
+        let hands_life = node.hands_incarnation;
         let at = node.releasing_until.unwrap_or(0).max(self.now) + look;
         self.push(at, ScheduledEvent::HandsReady { node: index, life, hands_life });
     }
@@ -200,7 +204,8 @@ impl SimWorld {
             let span = self.duration(5, 400);
             let lasts = self.plan.lifetime_s().is_some();
             let resource = &mut self.nodes[index].resources[group];
-            (resource.holds, resource.taken_away) = (resource.holds && lasts, false);
+            resource.holds = resource.holds && lasts;
+            resource.taken_away = false;
             resource.job = None;
             if resource.found != GroupCondition::Stopped {
                 resource.found = GroupCondition::Partial;
@@ -208,7 +213,8 @@ impl SimWorld {
             }
         }
         let node = &mut self.nodes[index];
-        let (at, hands_life) = (self.now + longest, node.hands_incarnation);
+        let at = self.now + longest;
+        let hands_life = node.hands_incarnation;
         node.releasing_until = Some(at);
         self.push(at, ScheduledEvent::Released { node: index, hands_life });
     }
@@ -219,7 +225,9 @@ impl SimWorld {
             for resource in &mut self.nodes[index].resources {
                 resource.holds = false;
                 if resource.faults.stop_fails == 0 && resource.faults.hangs == 0 {
-                    (resource.found, resource.warm, resource.down) = (GroupCondition::Stopped, false, None);
+                    resource.found = GroupCondition::Stopped;
+                    resource.warm = false;
+                    resource.down = None;
                 }
             }
             self.nodes[index].refuses_from = Some(self.now);
@@ -285,7 +293,10 @@ pub(crate) fn end_stop(resource: &mut SimResource) -> JobOutcome {
         resource.found = GroupCondition::Partial;
         return JobOutcome::Stuck { why: "apache2: failed to stop".into() };
     }
-    (resource.holds, resource.found, resource.down) = (false, GroupCondition::Stopped, None);
-    (resource.warm, resource.withheld) = (false, false);
+    resource.holds = false;
+    resource.found = GroupCondition::Stopped;
+    resource.down = None;
+    resource.warm = false;
+    resource.withheld = false;
     JobOutcome::Done
 }

@@ -119,7 +119,8 @@ impl SimWorld {
     /// Repairs all faults of elections and leader checks.
     pub(crate) fn repair_leaders(&mut self) {
         for group in self.following() {
-            (self.leaders[group].mute, self.leaders[group].none) = (Vec::new(), 0);
+            self.leaders[group].mute = Vec::new();
+            self.leaders[group].none = 0;
         }
         self.leaders_change();
     }

@@ -132,7 +132,8 @@ impl SimWorld {
 
     fn check_change(&mut self, index: usize, group: usize, before: Option<&Claim>, claim: &Claim) {
         let resource = &self.nodes[index].resources[group];
-        let (name, key) = (&self.nodes[index].name, claim.group);
+        let name = &self.nodes[index].name;
+        let key = claim.group;
         let heard = self.oracle.words[index].heard.iter().filter(|((_, id), _)| *id == key);
         let highest = heard.map(|(_, c)| c.epoch).chain(before.map(|b| b.epoch)).max().unwrap_or(0);
         let broken = match claim.state {
@@ -316,7 +317,8 @@ impl SimWorld {
         let digests =
             |node: usize| words.digests.iter().filter(move |(who, _)| *who == node).map(|(_, digest)| *digest);
         let first = |node: usize| {
-            let (now, rank) = (self.nodes[node].settings.digest, rank(&self.nodes[node].name));
+            let now = self.nodes[node].settings.digest;
+            let rank = rank(&self.nodes[node].name);
             digests(node).chain([now]).any(|digest| (digest, rank) < me)
         };
         let better = |other: usize| {

@@ -22,12 +22,15 @@ impl SimWorld {
     pub(crate) fn report_gaps(&mut self, index: usize) {
         let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].legacy) else { return };
         self.oracle.watches[index].known_gap_ms = Some(worst_ms);
-        let pulse_ms = self.oracle.watches[index].probe_gap_ms;
+        let host_probe_ms = self.oracle.watches[index].probe_gap_ms;
         for other in (0..self.nodes.len()).filter(|other| *other != index) {
             let node = self.nodes[other].name.clone();
             self.input(
                 index,
-                Input::Gaps { node, observed: ObservedGaps { worst_ms, for_s: 3 * DAY_S, probe_gap_ms: pulse_ms } },
+                Input::Gaps {
+                    node,
+                    observed: ObservedGaps { worst_ms, for_s: 3 * DAY_S, probe_gap_ms: host_probe_ms },
+                },
             );
         }
     }
@@ -36,12 +39,13 @@ impl SimWorld {
     /// time.
     pub(crate) fn least_silence(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
-        let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
+        let keepalive = nanos(timing.keepalive());
+        let dead = nanos(timing.deadtime());
         if timing.fastdead() == FastDead::Off || !self.plan.has_automatic_failover() {
             return self.least_silence_by_history(index, other);
         }
         let pulses = self.oracle.watches[index].host_probes_since(other, self.oracle.last_heard_own(index, other));
-        let by_machine = pulses.filter_map(|pulse| match pulse {
+        let by_machine = pulses.filter_map(|host_probe| match host_probe {
             HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(EXAMINED_NS),
             HostCheckResult::None { witnessed: false } => Some(3 * keepalive),
             // The host is up, so its addresses must have expired first.
@@ -59,7 +63,8 @@ impl SimWorld {
     /// Returns the shortest silence that the past week's gaps allow, or deadtime without such a history.
     fn least_silence_by_history(&self, index: usize, other: usize) -> u64 {
         let timing = self.nodes[index].settings.timing;
-        let (keepalive, dead) = (nanos(timing.keepalive()), nanos(timing.deadtime()));
+        let keepalive = nanos(timing.keepalive());
+        let dead = nanos(timing.deadtime());
         if timing.fastdead() != FastDead::Auto || self.nodes.len() != 2 {
             return dead;
         }
@@ -74,7 +79,8 @@ impl SimWorld {
 
     /// Checks S5: a peer is declared dead before deadtime only if its service addresses do not answer.
     pub(super) fn check_early(&mut self, index: usize, other: usize, silence: u64) {
-        let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
+        let node = &self.nodes[index];
+        let watch = &self.oracle.watches[index];
         let early = silence < nanos(node.settings.timing.deadtime()) / 100 * 99;
         let words = self.oracle.trusts_incarnation(index, other).then(|| &self.oracle.words[index]);
         let held =

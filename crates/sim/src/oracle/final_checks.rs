@@ -109,7 +109,8 @@ fn come_back(world: &mut SimWorld, node: usize) -> Result<(), InvariantViolation
 /// Checks L1: one of two or three nodes loses power for good, and the rest run all groups in time, even if its frames
 /// are replayed.
 pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
-    let (node, keepalive) = (world.random.index(world.nodes.len()), nanos(world.plan.timing().keepalive()));
+    let node = world.random.index(world.nodes.len());
+    let keepalive = nanos(world.plan.timing().keepalive());
     let attacked = world.random.chance(500);
     world.recorded.clear();
     world.run(4 * keepalive)?;
@@ -149,7 +150,8 @@ pub(crate) fn lose_some(world: &mut SimWorld) -> Result<(), InvariantViolation> 
     let held = |world: &SimWorld| -> Vec<Vec<bool>> {
         rest.iter().map(|node| world.nodes[*node].resources.iter().map(|r| r.holds).collect()).collect()
     };
-    let (before, home) = (held(world), world.failbacks);
+    let before = held(world);
+    let home = world.failbacks;
     world.run(2 * nanos(world.plan.timing().deadtime()) + 5 * SECOND)?;
     world.demand_one_view(&rest, Invariant::L3);
     // A group that moved because of ping nodes may fail back at any moment.

@@ -24,7 +24,8 @@ impl SimWorld {
         let hasty = self.is_retry_too_soon(index, group);
         let resource = &self.nodes[index].resources[group];
         // The real daemon would restore a manually removed address within a second.
-        let (name, holds) = (&self.nodes[index].name, resource.holds || resource.taken_away || resource.withheld);
+        let name = &self.nodes[index].name;
+        let holds = resource.holds || resource.taken_away || resource.withheld;
         // After a stall, the result of a start may still be queued behind other inputs.
         let wakes = self.nodes[index].away_at == Some(self.now);
         let watch = &mut self.oracle.watches[index];

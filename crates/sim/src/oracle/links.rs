@@ -101,7 +101,8 @@ impl SimWorld {
     /// Checks that each of these nodes reports that it receives the current incarnation of all the others.
     pub(crate) fn demand_one_view(&mut self, nodes: &[usize], rule: Invariant) {
         for (one, other) in nodes.iter().flat_map(|one| nodes.iter().map(move |other| (*one, *other))) {
-            let (name, peer) = (&self.nodes[one].name, &self.nodes[other].name);
+            let name = &self.nodes[one].name;
+            let peer = &self.nodes[other].name;
             let Some(beat) = &self.oracle.watches[one].beat else {
                 return self.oracle.violate(rule, self.now, format!("{name} sends no heartbeats"));
             };

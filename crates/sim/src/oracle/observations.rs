@@ -91,11 +91,17 @@ pub(crate) struct NodeObservations {
 }
 
 impl NodeObservations {
-    pub(crate) fn note_host_probe(&mut self, other: usize, pulse: HostCheckResult, own: u64, heard_own: Option<u64>) {
+    pub(crate) fn note_host_probe(
+        &mut self,
+        other: usize,
+        host_probe: HostCheckResult,
+        own: u64,
+        heard_own: Option<u64>,
+    ) {
         let pulses = self.host_probes.entry(other).or_default();
         // A reply cancels all earlier failed probes.
-        pulses.retain(|(at, _)| pulse != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
-        pulses.push((own, pulse));
+        pulses.retain(|(at, _)| host_probe != HostCheckResult::Beats && heard_own.is_none_or(|heard| *at > heard));
+        pulses.push((own, host_probe));
     }
 
     /// Returns the results of probing a peer's host since its last message.
@@ -105,7 +111,7 @@ impl NodeObservations {
         heard_own: Option<u64>,
     ) -> impl Iterator<Item = HostCheckResult> + '_ {
         let since = self.host_probes.get(&other).into_iter().flatten();
-        since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, pulse)| *pulse)
+        since.filter(move |(at, _)| heard_own.is_none_or(|heard| *at > heard)).map(|(_, host_probe)| *host_probe)
     }
 
     /// Records a number, and returns whether it is the peer's newest. A shutdown message that arrives `alone`, before

@@ -28,7 +28,8 @@ pub(crate) fn compare_with_deadtime(world: &mut SimWorld, script: &SimScript) ->
 }
 
 fn outages(world: &mut SimWorld, script: &SimScript) -> Result<Vec<u64>, InvariantViolation> {
-    (world.chronicle, world.durations) = (Some(RunLog::default()), Some(SeededRandom::new(!script.dice)));
+    world.chronicle = Some(RunLog::default());
+    world.durations = Some(SeededRandom::new(!script.dice));
     apply_script(world, script)?;
     let chronicle = world.chronicle.take().unwrap_or_default();
     Ok((0..world.plan.groups().len()).map(|group| chronicle.figures(group, world.now).outage_ns).collect())

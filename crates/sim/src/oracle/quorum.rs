@@ -32,7 +32,8 @@ impl SimWorld {
         if as_a_pair || excused || self.oracle.is_forgetful(other) {
             return;
         }
-        let (me, holder) = (&self.nodes[index].name, &self.nodes[other].name);
+        let me = &self.nodes[index].name;
+        let holder = &self.nodes[other].name;
         let what = format!("{me} starts group {group} under {:?}, and {holder} holds it", self.rule_of(index));
         self.oracle.violate(Invariant::V1, self.now, what);
     }
@@ -41,7 +42,8 @@ impl SimWorld {
     /// address expiry ends it, which is too late after fast failure detection, or if the timing leaves no whole second
     /// of margin.
     fn could_not_release(&self, index: usize, other: usize, group: usize) -> bool {
-        let (holder, timing) = (&self.nodes[other], self.plan.timing());
+        let holder = &self.nodes[other];
+        let timing = self.plan.timing();
         let dead = nanos(timing.deadtime());
         let lately = |at: Option<u64>| at.is_some_and(|at| self.now - at < dead + SECOND);
         let without_daemon = !holder.runs() || lately(holder.away_at);

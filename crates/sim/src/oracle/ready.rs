@@ -40,14 +40,17 @@ fn lose_node_if_fine(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     // A store is checked no more often than every two seconds.
     let lifetime = 2 * nanos(world.plan.timing().deadtime()).max(2 * SECOND);
     let end = world.now + lifetime;
-    let (mut checks, mut next_round, mut rounds) = (ServiceChecks::default(), world.now, 0);
+    let mut checks = ServiceChecks::default();
+    let mut next_round = world.now;
+    let mut rounds = 0;
     let placement = active_nodes(world);
     while (0..world.nodes.len()).all(|node| is_fine(world, node)) && active_nodes(world) == placement {
         if world.now >= next_round {
             if !checks.pass(world) {
                 break;
             }
-            (next_round, rounds) = (world.now + nanos(ROUND), rounds + 1);
+            next_round = world.now + nanos(ROUND);
+            rounds = rounds + 1;
         }
         // The evidence for services lives longer, and is waited for only where it matters.
         if world.now >= end && (rounds >= MISSES || !has_service_fault(world)) {

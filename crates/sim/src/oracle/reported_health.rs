@@ -40,7 +40,8 @@ impl SimWorld {
     /// Checks the status of each node that has had enough time to detect its dead service.
     pub(crate) fn check_reported_health(&mut self, group: usize) {
         for index in 0..self.nodes.len() {
-            let (watch, id) = (&self.oracle.watches[index], self.nodes[index].settings.groups[group].id);
+            let watch = &self.oracle.watches[index];
+            let id = self.nodes[index].settings.groups[group].id;
             let said = watch.beat.as_ref().and_then(|beat| beat.claims.iter().find(|claim| claim.group == id));
             if !said.is_some_and(|claim| self.is_dead_despite_claim(index, group, claim)) {
                 self.oracle.watches[index].dead.remove(&group);
@@ -55,7 +56,8 @@ impl SimWorld {
             let status = self.status_of(index).filter(|status| status.hands);
             if status.and_then(|status| status.groups.into_iter().nth(group)).is_some_and(|group| looks_healthy(&group))
             {
-                let (name, ms) = (&self.nodes[index].name, (self.now - since) / MS);
+                let name = &self.nodes[index].name;
+                let ms = (self.now - since) / MS;
                 let what =
                     format!("{name} reports group {group} as healthy, but its service has been dead for {ms} ms");
                 self.oracle.violate(Invariant::L14, self.now, what);
@@ -65,7 +67,8 @@ impl SimWorld {
 
     /// Does the node claim that the group runs or is ready, while its service is detectably dead?
     fn is_dead_despite_claim(&self, index: usize, group: usize, said: &Claim) -> bool {
-        let (node, resource) = (&self.nodes[index], &self.nodes[index].resources[group]);
+        let node = &self.nodes[index];
+        let resource = &self.nodes[index].resources[group];
         let looks = node.runs() && node.hands_up && node.frozen.is_none() && !node.legacy;
         // Two cases are exempt: after a faked start the service is reported as unmonitored, and the simulated daemon
         // does not detect a manual stop.

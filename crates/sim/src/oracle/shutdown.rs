@@ -12,7 +12,8 @@ impl SimWorld {
     /// Checks every node that has announced its shutdown.
     pub(crate) fn check_leaving(&mut self) {
         for index in 0..self.nodes.len() {
-            let (node, watch) = (&self.nodes[index], &self.oracle.watches[index]);
+            let node = &self.nodes[index];
+            let watch = &self.oracle.watches[index];
             let leaves = watch.beat.as_ref().is_some_and(|beat| beat.leaving);
             let idle = node.runs() && node.hands_up && node.resources.iter().all(|resource| resource.job.is_none());
             if node.legacy || !leaves || !idle {

@@ -14,7 +14,8 @@ impl InvariantOracle {
         latest.beat = Some(beat.clone());
         if number > latest.number {
             let blocked = beat.claims.iter().filter(|claim| claim.state == ClaimState::Blocked);
-            (latest.number, latest.blocked) = (number, blocked.map(|claim| claim.group).collect());
+            latest.number = number;
+            latest.blocked = blocked.map(|claim| claim.group).collect();
         }
     }
 

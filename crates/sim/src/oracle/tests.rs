@@ -264,7 +264,8 @@ fn frames_that_change_something_are_found() {
 #[test]
 fn a_link_that_dies_too_early_is_found() {
     let mut world = quiet(2);
-    let (peer, link) = (world.nodes[0].name.clone(), world.links[0].0.clone());
+    let peer = world.nodes[0].name.clone();
+    let link = world.links[0].0.clone();
     world.check_link(1, &peer, &link);
     assert_eq!(now_broken(&world), Invariant::S5);
 }
@@ -274,7 +275,8 @@ fn a_group_without_a_cable_that_stays_is_found() {
     let mut world = quiet(2);
     // The core is not notified, and has no neighbour to probe.
     world.nodes[0].pulled[0] = 1;
-    (world.router_down, world.plan.neighbours) = (1, false);
+    world.router_down = 1;
+    world.plan.neighbours = false;
     assert_eq!(broken(&mut world, 10 * SECOND), Invariant::L2);
 }
 
@@ -304,7 +306,8 @@ fn a_start_beside_a_dead_warm_service_and_one_that_is_left_behind_are_found() {
     world.check_exit(1);
     assert_eq!(world.oracle.verdict(), Ok(()));
     for node in [0, 1] {
-        (world.nodes[node].resources[0].down, world.nodes[node].resources[0].told) = (Some(3), Some(3));
+        world.nodes[node].resources[0].down = Some(3);
+        world.nodes[node].resources[0].told = Some(3);
     }
     start(&mut world, 0);
     assert_eq!(world.oracle.verdict(), Ok(()), "the holder restarts what it holds");

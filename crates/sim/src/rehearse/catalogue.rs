@@ -96,7 +96,8 @@ impl CatalogueBuilder<'_> {
     }
 
     fn add_link_faults(&mut self, link: usize) {
-        let (medium, kind) = (self.plan.links[link].0.0.clone(), self.plan.links[link].1);
+        let medium = self.plan.links[link].0.0.clone();
+        let kind = self.plan.links[link].1;
         let lan = kind == SimLinkKind::Lan;
         let what = if lan {
             format!("{medium} drops all traffic between the nodes while its link stays up")
@@ -129,7 +130,8 @@ impl CatalogueBuilder<'_> {
     fn add_node_faults(&mut self, node: usize) {
         let name = self.name(node).to_owned();
         let dead = u64::try_from(self.plan.timing().deadtime().as_millis()).unwrap_or(u64::MAX / 4);
-        let (short, long) = (dead / 2, dead + BEYOND_MS);
+        let short = dead / 2;
+        let long = dead + BEYOND_MS;
         let other = IncidentKind::Other;
         self.one(other, SimAction::PowerCut { node, back_ms: None }, format!("{name} loses power"), None);
         let what = format!("{name} loses power and boots again");

@@ -92,7 +92,8 @@ impl RehearsalCluster {
         let orders = [(a, b, 0), (a, b, before), (b, a, before), (a, b, after), (b, a, after)];
         let expected = rows[a].has_split_brain() || rows[b].has_split_brain();
         let runs = orders.into_iter().zip(1..).flat_map(|((first, second, gap_ms), die)| {
-            let (one, other) = (&rows[first].incident, &rows[second].incident);
+            let one = &rows[first].incident;
+            let other = &rows[second].incident;
             let later = other.acts.iter().map(|step| TimedAction { at_ms: step.at_ms + gap_ms, act: step.act.clone() });
             let acts: Vec<TimedAction> = one.acts.iter().cloned().chain(later).collect();
             let acts = trial::limit_loss(&acts, self.plan().timing().keepalive(), trial::LOSSY_BEATS_IN_PAIR);

@@ -11,7 +11,8 @@ impl RehearsalCluster {
     pub fn read(&self, words: &str) -> Result<(String, Vec<TimedAction>), ScriptError> {
         let known = self.catalogue();
         let words: Vec<&str> = words.split_whitespace().collect();
-        let (mut acts, mut at_ms) = (Vec::new(), 0);
+        let mut acts = Vec::new();
+        let mut at_ms = 0;
         for part in words.split(|word| *word == "and") {
             let part = match part {
                 ["after", span, rest @ ..] => {

@@ -30,7 +30,8 @@ fn run(
     skips: bool,
 ) -> (Vec<GroupOutcome>, u64) {
     let mut world = stage.world.clone();
-    (world.idle.enabled, world.idle.inputs) = (skips, 0);
+    world.idle.enabled = skips;
+    world.idle.inputs = 0;
     let courses = trial::play_on(&mut world, acts, lasts_ms, die);
     (courses, world.idle.inputs)
 }
@@ -84,10 +85,12 @@ fn single_faults_end_alike_with_and_without_skipping() {
     let stages = [(SERIAL, 2000, 10_000, 1), (PAIR, 200, 2000, 1), (WITNESS, 200, 2000, 2), (THREE, 200, 2000, 5)];
     for (layout, keepalive_ms, deadtime_ms, every) in stages.into_iter().chain([(PAIR, 10, 30, 11)]) {
         let stage = stage(layout, keepalive_ms, deadtime_ms);
-        let (mut short, mut full) = (0, 0);
+        let mut short = 0;
+        let mut full = 0;
         for fault in lossless(&stage).iter().step_by(every) {
             let costs = compare(&stage, &fault.name, &fault.acts, fault.lasts_ms);
-            (short, full) = (short + costs[0], full + costs[1]);
+            short = short + costs[0];
+            full = full + costs[1];
         }
         assert!(short < full, "{layout}: nothing was skipped at {keepalive_ms} ms");
     }

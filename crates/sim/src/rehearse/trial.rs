@@ -155,7 +155,8 @@ pub(super) fn play_on(
     lasts_ms: Option<u64>,
     die: u64,
 ) -> Vec<GroupOutcome> {
-    (world.random, world.durations) = (SeededRandom::new(die), Some(SeededRandom::new(!die)));
+    world.random = SeededRandom::new(die);
+    world.durations = Some(SeededRandom::new(!die));
     world.records = acts.iter().any(|step| uses_recordings(&step.act));
     let timing = world.plan.timing();
     let beats = u64::try_from(2 * timing.keepalive().as_millis()).unwrap_or(u64::MAX);
@@ -191,7 +192,9 @@ fn inject(world: &mut SimWorld, acts: &[TimedAction], lasts_ms: Option<u64>) -> 
 
 /// Repairs all faults, waits for the recovery, and sums up the run for each group.
 fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) -> Vec<GroupOutcome> {
-    let (groups, dead, answered) = (before.len(), nanos(world.plan.timing().deadtime()), reaction_ns(acts));
+    let groups = before.len();
+    let dead = nanos(world.plan.timing().deadtime());
+    let answered = reaction_ns(acts);
     let lasting: Vec<(GroupLocation, GroupStatistics)> =
         (0..groups).map(|g| (location(world, g), figures(world, g))).collect();
     let idle = |group: usize| lasting[group].0 == GroupLocation::Nowhere && world.could_be_served(group);
@@ -208,7 +211,8 @@ fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) 
         world.pass(2 * dead + answered);
     }
     let course = |group: usize| {
-        let ((lasting, then), (mended, later)) = (&lasting[group], &after[group]);
+        let (lasting, then) = &lasting[group];
+        let (repaired, later) = &after[group];
         GroupOutcome {
             before: before[group],
             lasting: *lasting,
@@ -219,7 +223,7 @@ fn repair(world: &mut SimWorld, acts: &[TimedAction], before: &[GroupLocation]) 
             back_ms: (later.outage_ns - then.outage_ns) / MS,
             moves: then.moves,
             lost: world.data[group].lost,
-            cleanup: !served(mended) && served(&location(world, group)),
+            cleanup: !served(repaired) && served(&location(world, group)),
         }
     };
     (0..groups).map(course).collect()
@@ -232,7 +236,8 @@ pub(super) fn watch(quiet: &SimWorld, acts: &[TimedAction]) -> RecordedRun {
     // One run is cheap, and its timeline has to show every log line at its exact time.
     world.idle.enabled = false;
     let before = inject(&mut world, acts, None);
-    let (chronicle, end) = (world.chronicle.clone().unwrap_or_default(), world.now);
+    let chronicle = world.chronicle.clone().unwrap_or_default();
+    let end = world.now;
     RecordedRun { chronicle, end, courses: repair(&mut world, acts, &before) }
 }
 

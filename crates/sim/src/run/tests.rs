@@ -9,7 +9,8 @@ const SEEDS: u64 = 24;
 
 #[test]
 fn a_seed_gives_the_same_story_each_time() {
-    let (first, second) = (run(3, true), run(3, true));
+    let first = run(3, true);
+    let second = run(3, true);
     assert!(first.trace.len() > 100, "{} lines", first.trace.len());
     assert_eq!(first.trace, second.trace);
     assert_ne!(first.trace, run(4, true).trace);

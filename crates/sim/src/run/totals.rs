@@ -50,11 +50,13 @@ impl SimWorld {
     /// Notes how many nodes have the group's address.
     pub(crate) fn update_tally(&mut self, group: usize) {
         let mut holders = self.nodes.iter().filter(|node| node.frozen.is_none() && node.resources[group].holds);
-        let (first, second) = (holders.next(), holders.next());
+        let first = holders.next();
+        let second = holders.next();
         let runs = first.into_iter().chain(second).chain(holders);
         let nobody = !runs.map(|node| node.resources[group].found).any(|found| found == GroupCondition::Running);
         if let Some(now) = self.standing_now.get_mut(group) {
-            (now.two, now.nobody) = (second.is_some(), nobody);
+            now.two = second.is_some();
+            now.nobody = nobody;
         }
     }
 

@@ -162,7 +162,8 @@ impl<'a> TimelineWriter<'a> {
             Event::Suspended { key, over: false } => format!("suspends {}", self.short(key)),
             Event::Suspended { key, over: true } => format!("resumes {}", self.short(key)),
             Event::HeldDown { key, node, crashes, for_ms, .. } => {
-                let (key, pause) = (self.short(key), span(for_ms * MS));
+                let key = self.short(key);
+                let pause = span(for_ms * MS);
                 format!("{node} crashed {crashes} times while running {key}: failback is delayed by at least {pause}")
             }
             Event::PeerDead { node, silent_ms } => format!("{node} is dead, no heartbeat for {}", span(silent_ms * MS)),

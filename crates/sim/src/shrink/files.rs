@@ -16,7 +16,8 @@ pub fn paste(shrunk: &ShrunkScript) -> String {
     let _ = writeln!(text, "--- story.txt\n# Describe the fault and the expected behaviour: {}\n", shrunk.violation);
     let _ = writeln!(text, "dice {}", shrunk.script.dice);
     for (node, error) in plan.clock_errors.iter().enumerate().filter(|(_, error)| error.abs() >= 10_000) {
-        let (sign, thousandths) = (if *error < 0 { '-' } else { '+' }, error.abs() / 10_000);
+        let sign = if *error < 0 { '-' } else { '+' };
+        let thousandths = error.abs() / 10_000;
         let _ = writeln!(text, "clock {} {sign}{}.{:03}%", plan.name(node), thousandths / 1000, thousandths % 1000);
     }
     text.push_str(&format_actions(&shrunk.script.acts, plan));

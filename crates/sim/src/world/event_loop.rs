@@ -109,7 +109,8 @@ impl SimWorld {
             let mut holders = (0..self.nodes.len()).filter(|i| self.nodes[*i].resources[group].holds);
             if let (Some(first), Some(second)) = (holders.next(), holders.next()) {
                 self.quiet = false;
-                let (first, second) = (self.holder(first, group), self.holder(second, group));
+                let first = self.holder(first, group);
+                let second = self.holder(second, group);
                 let apart = self.impaired_since(first.node, second.node, self.now)
                     || self.impaired_since(second.node, first.node, self.now)
                     || self.hears_a_clone(first.node, second.node)
@@ -335,7 +336,7 @@ impl SimWorld {
             // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
             // cut.
             let heard_own = self.oracle.last_heard_own(index, other);
-            let none = |pulse| matches!(pulse, HostCheckResult::None { .. });
+            let none = |host_probe| matches!(host_probe, HostCheckResult::None { .. });
             let in_vain = self.oracle.watches[index].host_probes_since(other, heard_own).any(none)
                 && self.impaired_since(index, other, since);
             let explained = !isolated && !young && (in_vain || self.impaired_since(other, index, since));

@@ -52,7 +52,10 @@ struct ProbeRound {
 
 impl IdleTracker {
     fn restart(&mut self, now: u64) {
-        (self.changed_at, self.next_try, self.baseline, self.timer_pending) = (now, now, None, false);
+        self.changed_at = now;
+        self.next_try = now;
+        self.baseline = None;
+        self.timer_pending = false;
     }
 
     pub(crate) fn note_change(&mut self, now: u64) {
@@ -118,7 +121,7 @@ fn repeats(message: &Message, before: &Message) -> bool {
         pings,
         back_within_ms,
         waits,
-        neighbours: outlook,
+        neighbours: reachability,
         maintenance,
         vote,
         copies,
@@ -126,7 +129,7 @@ fn repeats(message: &Message, before: &Message) -> bool {
         claims,
         ..
     } = new;
-    (claims, vote, outlook, copies) == (&old.claims, &old.vote, &old.neighbours, &old.copies)
+    (claims, vote, reachability, copies) == (&old.claims, &old.vote, &old.neighbours, &old.copies)
         && new.replicas == old.replicas
         && (leaving, pings, waits) == (&old.leaving, &old.pings, &old.waits)
         && (back_within_ms, maintenance) == (&old.back_within_ms, &old.maintenance)
@@ -156,7 +159,8 @@ impl SimWorld {
         if self.idle.timer_pending {
             self.idle.restart(self.now);
         }
-        let (keepalive, round_trip) = (self.keepalive_ns(), self.round_trip());
+        let keepalive = self.keepalive_ns();
+        let round_trip = self.round_trip();
         let settled = self.idle.changed_at + round_trip;
         if self.now < settled {
             self.idle.next_try = settled;

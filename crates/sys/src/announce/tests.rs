@@ -16,7 +16,8 @@ fn etherparse_arp(frame: &[u8]) -> (ArpOperation, Vec<u8>, Vec<u8>, Vec<u8>, Vec
     let Some(NetSlice::Arp(arp)) = &packet.net else { panic!("no ARP") };
     assert_eq!((arp.hw_addr_size(), arp.proto_addr_size()), (6, 4));
     let own = |bytes: &[u8]| bytes.to_vec();
-    let (sender, target) = (arp.sender_hw_addr(), arp.target_hw_addr());
+    let sender = arp.sender_hw_addr();
+    let target = arp.target_hw_addr();
     (arp.operation(), own(sender), own(arp.sender_protocol_addr()), own(target), own(arp.target_protocol_addr()))
 }
 
@@ -25,7 +26,8 @@ fn arp_frames_say_that_the_address_is_here() {
     let ip = Ipv4Addr::new(10, 9, 0, 50);
     let request = frames::gratuitous_arp(MAC, ip, frames::ARP_REQUEST);
     assert_eq!(request.len(), 42);
-    let (mac, four) = (MAC.to_vec(), ip.octets().to_vec());
+    let mac = MAC.to_vec();
+    let four = ip.octets().to_vec();
     let wanted = (ArpOperation::REQUEST, mac.clone(), four.clone(), vec![0; 6], four.clone());
     assert_eq!(etherparse_arp(&request), wanted);
     let reply = frames::gratuitous_arp(MAC, ip, frames::ARP_REPLY);

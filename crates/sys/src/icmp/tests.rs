@@ -20,7 +20,8 @@ fn stranger() -> Socket {
 
 /// Builds an ICMP message with a valid checksum.
 fn message(kind: u8, id: u16, sequence: u16, payload: &[u8]) -> Vec<u8> {
-    let ([i, d], [s, q]) = (id.to_be_bytes(), sequence.to_be_bytes());
+    let [i, d] = id.to_be_bytes();
+    let [s, q] = sequence.to_be_bytes();
     let mut all = [&[kind, 0, 0, 0, i, d, s, q], payload].concat();
     let sum = checksum(&all).to_be_bytes();
     all[2..4].copy_from_slice(&sum);

@@ -113,7 +113,11 @@ const F_NO_PREFIX_ROUTE: u32 = 0x200;
 /// Decodes an address message. Returns `None` unless it is IPv4 or IPv6.
 pub(super) fn decode(body: &[u8]) -> Option<AssignedAddress> {
     let (header, attributes) = body.split_first_chunk::<HEADER>()?;
-    let (mut local, mut address, mut label, mut broadcast, mut valid_s) = (None, None, None, None, None);
+    let mut local = None;
+    let mut address = None;
+    let mut label = None;
+    let mut broadcast = None;
+    let mut valid_s = None;
     let mut flags = u32::from(header[2]);
     encode::attributes(attributes, |kind, value| match kind {
         IFA_LOCAL => local = ip(value),

@@ -78,7 +78,8 @@ fn decode(body: &[u8]) -> Option<NextHop> {
     if header[7] != TYPE_UNICAST {
         return Some(NextHop::Here);
     }
-    let (mut index, mut router) = (None, None);
+    let mut index = None;
+    let mut router = None;
     encode::attributes(rest, |kind, value| match kind {
         RTA_OIF => index = Some(word(value, 0)),
         RTA_GATEWAY => router = value.first_chunk::<4>().map(|octets| IpAddr::from(*octets)),

@@ -98,7 +98,8 @@ fn local(ip: IpAddr, index: u32, whose: u8) -> Vec<u8> {
 /// Decodes a local route. Returns `None` unless Systole added it.
 fn decode(body: &[u8]) -> Option<(IpAddr, u32)> {
     let (header, rest) = body.split_first_chunk::<12>()?;
-    let (mut ip, mut index) = (None, None);
+    let mut ip = None;
+    let mut index = None;
     encode::attributes(rest, |kind, value| match kind {
         RTA_DST => ip = address::ip(value),
         RTA_OIF => index = Some(word(value, 0)),

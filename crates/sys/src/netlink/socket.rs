@@ -98,7 +98,8 @@ impl NetlinkSocket {
         body: &NetlinkRequest,
         end: &NetlinkRequest,
     ) -> Result<(), Errno> {
-        let (first, ours) = (self.sequence, self.sequence.wrapping_add(1));
+        let first = self.sequence;
+        let ours = self.sequence.wrapping_add(1);
         self.sequence = self.sequence.wrapping_add(3);
         let mut bytes = Vec::new();
         frame(&mut bytes, begin, F_REQUEST, first);
@@ -137,7 +138,8 @@ impl NetlinkSocket {
         decode: impl Fn(&[u8]) -> Option<T>,
     ) -> io::Result<Vec<T>> {
         for _ in 0..DUMP_TRIES {
-            let (ours, mut request) = (self.sequence, Vec::new());
+            let ours = self.sequence;
+            let mut request = Vec::new();
             self.sequence = ours.wrapping_add(1);
             frame(&mut request, &NetlinkRequest { kind, flags: F_DUMP, bytes: bytes.to_vec() }, F_REQUEST, ours);
             self.send(&request)?;
@@ -150,7 +152,9 @@ impl NetlinkSocket {
 
     /// Reads a complete reply. The flag is true if the dump was interrupted by a change.
     fn answer<T>(&mut self, ours: u32, of: u16, decode: impl Fn(&[u8]) -> Option<T>) -> Result<(Vec<T>, bool), Errno> {
-        let (mut found, mut end, mut interrupted) = (Vec::new(), None, false);
+        let mut found = Vec::new();
+        let mut end = None;
+        let mut interrupted = false;
         while end.is_none() {
             self.read(|message| {
                 interrupted |= message.sequence == ours && message.interrupted;

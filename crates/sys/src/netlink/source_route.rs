@@ -34,7 +34,10 @@ impl SourceRoute {
         if header[0] != AF_INET || header[4] == TABLE_LOCAL || header[7] != TYPE_UNICAST {
             return None;
         }
-        let (mut to, mut router, mut index, mut source) = (Ipv4Addr::UNSPECIFIED, None, None, None);
+        let mut to = Ipv4Addr::UNSPECIFIED;
+        let mut router = None;
+        let mut index = None;
+        let mut source = None;
         let address = |value: &[u8]| value.first_chunk::<4>().map(|octets| Ipv4Addr::from(*octets));
         encode::attributes(rest, |kind, value| match kind {
             RTA_DST => to = address(value).unwrap_or(to),
@@ -98,7 +101,9 @@ mod tests {
 
     #[test]
     fn a_route_is_read_and_written_with_another_source() {
-        let (to, oif, source) = ([172, 16, 0, 0], 7_u32.to_ne_bytes(), [10, 9, 0, 7]);
+        let to = [172, 16, 0, 0];
+        let oif = 7_u32.to_ne_bytes();
+        let source = [10, 9, 0, 7];
         let whole = [(RTA_DST, &to[..]), (RTA_OIF, &oif), (RTA_PREFSRC, &source), (RTA_GATEWAY, &[10, 9, 0, 2])];
         let found = SourceRoute::decode(&route(&whole)).unwrap();
         assert_eq!((found.to, found.prefix, found.index), (to.into(), 16, 7));

@@ -236,8 +236,8 @@ fn an_address_with_a_lifetime_goes_by_itself_and_stays_while_it_is_refreshed() {
         let mut netlink = Netlink::open().unwrap();
         let left = netlink.interface("left").unwrap().index;
         let kept = InterfaceAddress { label: Some("left:0".into()), ..v4(left, 60) };
-        let (lost, lost6) =
-            (v4(left, 61), InterfaceAddress { ip: "fd09::61".parse().unwrap(), prefix: 64, ..v4(left, 61) });
+        let lost = v4(left, 61);
+        let lost6 = InterfaceAddress { ip: "fd09::61".parse().unwrap(), prefix: 64, ..v4(left, 61) };
         let lost6 = InterfaceAddress { label: None, broadcast: None, ..lost6 };
         for result in netlink.add_addresses(&[kept.clone(), lost.clone(), lost6.clone()], Some(1)) {
             assert_eq!(result.unwrap(), AddOutcome::New);

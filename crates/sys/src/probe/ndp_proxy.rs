@@ -42,7 +42,8 @@ impl NdpProxy {
     /// # Errors
     /// The interface is gone or down.
     pub fn answer(&self, ips: &mut BTreeSet<Ipv6Addr>) -> io::Result<()> {
-        let (own, mut asked) = (self.prober.mac, Vec::new());
+        let own = self.prober.mac;
+        let mut asked = Vec::new();
         self.prober.read(|frame| match neighbour(frame).filter(|said| said.mac != own) {
             Some(said) if said.asks => asked.push(said),
             Some(said) => drop(ips.remove(&said.target)),

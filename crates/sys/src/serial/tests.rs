@@ -28,7 +28,8 @@ fn carry(from: &Pty, to: &Pty) {
 #[test]
 fn bytes_cross_the_cable_unchanged_both_ways() {
     let ends = null_modem().unwrap();
-    let (mut a, mut b) = (line(&ends[0]), line(&ends[1]));
+    let mut a = line(&ends[0]);
+    let mut b = line(&ends[1]);
     // Every value: nothing is translated, stripped, echoed or taken as a control character.
     let all: Vec<u8> = (0..=255).collect();
     assert_eq!(a.write(&all).unwrap(), all.len());
@@ -174,7 +175,8 @@ fn lock_name(pty: &Pty) -> String {
 
 #[test]
 fn the_lock_is_there_while_the_line_is_open() {
-    let (dir, pty) = (tempfile::tempdir().unwrap(), Pty::open().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let pty = Pty::open().unwrap();
     let file = dir.path().join(lock_name(&pty));
     let missing = dir.path().join("no-such-directory");
     let link = SerialLink::open_locking(&pty.path, 19200, &[missing.as_path(), dir.path()]).unwrap();
@@ -199,7 +201,8 @@ fn old_lock(file: &Path, pid: u32) {
 
 #[test]
 fn a_lock_counts_while_its_process_has_the_line() {
-    let (dir, pty) = (tempfile::tempdir().unwrap(), Pty::open().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let pty = Pty::open().unwrap();
     let file = dir.path().join(lock_name(&pty));
     let open = || SerialLink::open_locking(&pty.path, 19200, &[dir.path()]);
     let sleep = |input: std::process::Stdio| std::process::Command::new("sleep").arg("1000").stdin(input).spawn();

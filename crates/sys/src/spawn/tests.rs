@@ -59,7 +59,8 @@ fn a_pidfd_tells_the_end_and_the_group_dies_with_its_children() {
         .unwrap();
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(shell.stdout.as_mut().unwrap()), &mut line).unwrap();
-    let (parent, sleeper) = (pidfd(shell.id()).unwrap(), pidfd(line.trim().parse().unwrap()).unwrap());
+    let parent = pidfd(shell.id()).unwrap();
+    let sleeper = pidfd(line.trim().parse().unwrap()).unwrap();
     let ended = |fd: &OwnedFd, wait| poll(&mut [PollFd::new(fd, PollFlags::IN)], wait).unwrap() == 1;
     assert!(!ended(&parent, Some(Duration::ZERO)) && !ended(&sleeper, Some(Duration::ZERO)));
     assert!(kill_group(shell.id(), Signal::Kill).unwrap());

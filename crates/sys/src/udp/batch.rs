@@ -58,7 +58,8 @@ impl DatagramBatch {
             header.msg_hdr.msg_control = control.0.as_mut_ptr().cast();
             header.msg_hdr.msg_controllen = control.0.len() as _;
         }
-        let (fd, flags) = (socket.as_raw_fd(), libc::MSG_DONTWAIT as _);
+        let fd = socket.as_raw_fd();
+        let flags = libc::MSG_DONTWAIT as _;
         // SAFETY: every pointer in the headers points to something that lives through the call and has the length beside it.
         let got = unsafe { libc::recvmmsg(fd, headers.as_mut_ptr(), DATAGRAMS as _, flags, std::ptr::null_mut()) };
         let count = usize::try_from(got).map_err(|_| io::Error::last_os_error())?;
@@ -88,6 +89,7 @@ fn stamp(control: &[u8]) -> Option<u64> {
         return None;
     }
     let word = |at: usize| control.get(at..)?.first_chunk::<WORD>().map(|b| usize::from_ne_bytes(*b) as u64);
-    let (seconds, rest) = (word(WORD + 8)?, word(2 * WORD + 8)?);
+    let seconds = word(WORD + 8)?;
+    let rest = word(2 * WORD + 8)?;
     seconds.checked_mul(1_000_000_000)?.checked_add(rest)
 }

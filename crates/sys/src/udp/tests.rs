@@ -16,7 +16,8 @@ fn next(link: &mut UdpLink) -> (Vec<u8>, DatagramInfo) {
 
 /// Empties the socket.
 fn waiting(link: &mut UdpLink) -> Vec<(Vec<u8>, DatagramInfo)> {
-    let (mut batch, mut all) = (DatagramBatch::default(), Vec::new());
+    let mut batch = DatagramBatch::default();
+    let mut all = Vec::new();
     while link.receive(&mut batch, |bytes, received| all.push((bytes.to_vec(), received))).unwrap() {}
     all
 }
@@ -63,8 +64,8 @@ fn broadcast_reaches_the_peer_and_does_not_wake_us() {
 fn local_firewall_drop_does_not_fail_the_link() {
     in_private_network(|| {
         let right = cable();
-        let (mut ours, theirs) =
-            (UdpLink::bcast("left", PORT, &[]).unwrap(), there(&right, || UdpLink::bcast("right", PORT, &[])));
+        let mut ours = UdpLink::bcast("left", PORT, &[]).unwrap();
+        let theirs = there(&right, || UdpLink::bcast("right", PORT, &[]));
         let rules = "add table ip own; add chain ip own out { type filter hook output priority 0; }; \
                      add rule ip own out udp dport 694 drop";
         assert!(std::process::Command::new("nft").arg(rules).status().unwrap().success());
@@ -267,7 +268,8 @@ fn more_datagrams_than_a_batch_holds_come_whole_and_in_order() {
         // The first datagram has the maximum size, and a short one later reuses its buffer.
         let sent: Vec<Vec<u8>> = (0..40).map(|n| vec![n; if n == 0 { 65_507 } else { usize::from(n) - 1 }]).collect();
         sent.iter().for_each(|bytes| assert!(ours.send(bytes).unwrap()));
-        let (fd, mut came) = (theirs.as_fd().try_clone_to_owned().unwrap(), Vec::new());
+        let fd = theirs.as_fd().try_clone_to_owned().unwrap();
+        let mut came = Vec::new();
         wait_for(&fd, || {
             came.extend(waiting(&mut theirs).into_iter().map(|(bytes, _)| bytes));
             (came.len() >= sent.len()).then_some(())

@@ -7,7 +7,8 @@ const LONG: Option<Duration> = Some(crate::testing::LONG);
 
 #[test]
 fn clocks_go_forward() {
-    let (a, b) = (monotonic_ns(), monotonic_ns());
+    let a = monotonic_ns();
+    let b = monotonic_ns();
     assert!(a > 0 && b >= a);
     // Assume that the clock is set later than 2020-01-01.
     assert!(wall_ms() > 1_577_836_800_000);

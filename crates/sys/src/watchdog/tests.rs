@@ -59,7 +59,8 @@ fn the_numbers_are_those_of_the_kernel() {
 #[test]
 fn each_flaw_is_seen_without_opening_the_device() {
     let dir = tempfile::tempdir().unwrap();
-    let (class, processes) = (dir.path().join("class"), dir.path().join("proc"));
+    let class = dir.path().join("class");
+    let processes = dir.path().join("proc");
     let one = class.join("watchdog0");
     create_dir_all(&one).unwrap();
     // Any character device will do, since only its number is used.

@@ -54,7 +54,8 @@ impl PlannedCase {
 
     /// Describes a run for the progress output.
     pub fn title(&self, run: u32) -> String {
-        let (peer, profile) = (self.setup.peer.title(), self.setup.profile.word());
+        let peer = self.setup.peer.title();
+        let profile = self.setup.profile.word();
         format!("{peer}, {profile}: {}, run {run} of {}", self.scenario.title, self.runs)
     }
 }

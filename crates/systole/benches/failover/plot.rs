@@ -76,7 +76,9 @@ fn entries(
         let found = of(kind.value);
         let name = if own == profile { peer.title().to_owned() } else { format!("{} ({})", peer.title(), own.word()) };
         let open = kind.value == "outage_s" && !of("open").is_empty();
-        let (middle, least, most) = (median(&found)?, *found.first()?, *found.last()?);
+        let middle = median(&found)?;
+        let least = *found.first()?;
+        let most = *found.last()?;
         Some(PlotBar { name, colour: colour(peer), own: own == profile, middle, least, most, open })
     };
     ProductKind::ALL.into_iter().filter_map(entry).collect()
@@ -94,7 +96,8 @@ fn colour(peer: ProductKind) -> &'static str {
 
 fn draw(title: &str, kind: &PlotKind, groups: &[(&str, Vec<PlotBar>)]) -> String {
     let rows: usize = groups.iter().map(|(_, entries)| entries.len() + 2).sum();
-    let (width, height) = (LEFT + LONGEST + 170.0, 60.0 + rows as f64 * (BAR + 3.0));
+    let width = LEFT + LONGEST + 170.0;
+    let height = 60.0 + rows as f64 * (BAR + 3.0);
     let mut text = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width}\" height=\"{height}\" viewBox=\"0 0 {width} {height}\" \
          font-family=\"sans-serif\" font-size=\"12\">\n<rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
@@ -102,7 +105,8 @@ fn draw(title: &str, kind: &PlotKind, groups: &[(&str, Vec<PlotBar>)]) -> String
     );
     for decade in 0..=DECADES as i32 {
         let value = kind.least * 10_f64.powi(decade);
-        let (shown, x) = (format!("{}{}", (value * 1000.0).round() / 1000.0, kind.unit), place(value, kind.least));
+        let shown = format!("{}{}", (value * 1000.0).round() / 1000.0, kind.unit);
+        let x = place(value, kind.least);
         let _ = writeln!(
             text,
             "<line x1=\"{x}\" y1=\"48\" x2=\"{x}\" y2=\"{height}\" stroke=\"#dddddd\"/><text x=\"{x}\" y=\"42\" \
@@ -127,7 +131,8 @@ fn draw(title: &str, kind: &PlotKind, groups: &[(&str, Vec<PlotBar>)]) -> String
 fn bar(entry: &PlotBar, kind: &PlotKind, y: f64) -> String {
     let PlotBar { name, colour, .. } = entry;
     let [end, low, high] = [entry.middle, entry.least, entry.most].map(|value| place(value, kind.least));
-    let (centre, base) = (y + BAR / 2.0, y + BAR - 2.0);
+    let centre = y + BAR / 2.0;
+    let base = y + BAR - 2.0;
     let end_seen = if entry.open { ", no recovery" } else { "" };
     format!(
         "<text x=\"{}\" y=\"{base}\" text-anchor=\"end\">{name}</text><rect x=\"{LEFT}\" y=\"{y}\" width=\"{:.1}\" \

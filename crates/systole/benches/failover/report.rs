@@ -194,7 +194,8 @@ fn missing(plan: &[PlannedCase], results: &ResultsFile) -> String {
         .map(|planned| {
             let failed = results.records.iter().rfind(|record| record.case == planned.case);
             let error = failed.and_then(|record| record.error.as_deref()?.lines().next());
-            let (peer, profile) = (planned.case.peer.title(), planned.case.profile.word());
+            let peer = planned.case.peer.title();
+            let profile = planned.case.profile.word();
             format!("- {peer}, {profile}: {}: {}\n", planned.scenario.title, error.unwrap_or("not run yet"))
         })
         .collect();

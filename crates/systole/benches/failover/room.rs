@@ -62,7 +62,8 @@ impl ProductPair {
     /// # Errors
     /// Interrupted, or the machines or the product cannot be set up.
     pub fn new(stop: &StopSignal, setup: PairSetup, program: &Path) -> Result<ProductPair> {
-        let (program, watched) = (setup.peer.packages().is_empty().then_some(program), Some(setup.extra_addresses()));
+        let program = setup.peer.packages().is_empty().then_some(program);
+        let watched = Some(setup.extra_addresses());
         let wiring = PairOptions { program, copied: true, serial: setup.serial, watched, ..PairOptions::default() };
         // Some products look both names up.
         let hosts: String = NAMES.iter().zip(NODE_ADDRESSES).map(|(name, card)| format!("{card} {name}\n")).collect();

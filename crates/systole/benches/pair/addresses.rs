@@ -15,7 +15,8 @@ const PER_LINE: u32 = 100;
 pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     for (count, bar_ms) in [(100, 2.0), (1000, 30.0)] {
         let mut pair = BenchmarkPair::up(stop, FAST, &haresources(count), false)?;
-        let (mut spans, mut from_start) = (Vec::new(), Vec::new());
+        let mut spans = Vec::new();
+        let mut from_start = Vec::new();
         for number in 1..=RUNS {
             let (span, all) = run(&mut pair, count).with_context(|| format!("move {number} of {count} addresses"))?;
             spans.push(span * 1e3);

@@ -37,7 +37,9 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
         pair.at(side).node.write("resource.d/worker", SCRIPT, 0o755)?;
     }
     pair.start_both()?;
-    let (mut quiet, mut busy, mut moves) = (LatenessSamples::default(), LatenessSamples::default(), 0);
+    let mut quiet = LatenessSamples::default();
+    let mut busy = LatenessSamples::default();
+    let mut moves = 0;
     for _ in 0..ROUNDS {
         let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
         part(&mut pair, &mut busy, Some(grids), |pair| {
@@ -58,7 +60,8 @@ pub fn part(
     grids: Option<[HeartbeatSchedule; 2]>,
     mut doing: impl FnMut(&mut BenchmarkPair) -> Result<()>,
 ) -> Result<[HeartbeatSchedule; 2]> {
-    let (from_ns, reference) = (monotonic_ns(), ReferenceThread::start(PERIOD_NS));
+    let from_ns = monotonic_ns();
+    let reference = ReferenceThread::start(PERIOD_NS);
     let done = doing(pair);
     part.reference.push(reference.lateness()?);
     done?;

@@ -5,7 +5,8 @@ use systole_sys::wait::monotonic_ns;
 
 /// Converts an `Instant`.
 pub fn of_instant(at: Instant) -> u64 {
-    let (now, now_ns) = (Instant::now(), monotonic_ns());
+    let now = Instant::now();
+    let now_ns = monotonic_ns();
     let past = now.saturating_duration_since(at);
     let ahead = at.saturating_duration_since(now);
     now_ns.saturating_add(ns(ahead)).saturating_sub(ns(past))

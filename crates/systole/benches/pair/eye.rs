@@ -153,7 +153,8 @@ fn beat(bytes: &[u8], keys: &KeyRing) -> Option<PacketContent> {
 /// Returns the address of a gratuitous ARP, in which sender and target are equal.
 fn gratuitous(frame: &[u8]) -> Option<Ipv4Addr> {
     let address = |at: usize| frame.get(at..)?.first_chunk::<4>().map(|bytes| Ipv4Addr::from(*bytes));
-    let (sender, target) = (address(28)?, address(38)?);
+    let sender = address(28)?;
+    let target = address(38)?;
     (sender == target).then_some(sender)
 }
 

@@ -110,7 +110,8 @@ impl Figure {
 
     fn spread(&self) -> String {
         let sorted = self.sorted();
-        let (least, most) = (sorted.first().copied().unwrap_or(f64::NAN), self.largest());
+        let least = sorted.first().copied().unwrap_or(f64::NAN);
+        let most = self.largest();
         let unit = self.unit;
         format!("**{}** ({} to {})", unit.show(self.median()), unit.bare(least), unit.bare(most))
     }
@@ -167,7 +168,8 @@ pub fn quantile(sorted: &[f64], q: f64) -> f64 {
     let Some(last) = sorted.len().checked_sub(1) else { return f64::NAN };
     let place = q.clamp(0.0, 1.0) * last as f64;
     let at = |index: f64| sorted.get(index as usize).copied().unwrap_or(f64::NAN);
-    let (low, high) = (at(place.floor()), at(place.ceil()));
+    let low = at(place.floor());
+    let high = at(place.ceil());
     low + (high - low) * place.fract()
 }
 

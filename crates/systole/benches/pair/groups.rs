@@ -23,7 +23,8 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
         pair.at(PairSide::Alpha).node.write("ha.cf", &files, 0o644)?;
         pair.at(PairSide::Beta).node.write("ha.cf", &files, 0o644)?;
         pair.start_both()?;
-        let (mut share, mut last) = (Vec::new(), Vec::new());
+        let mut share = Vec::new();
+        let mut last = Vec::new();
         for number in 1..=RUNS {
             let owner = pair.settled()?;
             share.push(busy_percent(&mut pair, owner, WINDOW)?);

@@ -16,7 +16,8 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
         (FASTEST, "keepalive 10 ms", FigureTarget::Median(1.0), false),
     ] {
         let mut pair = BenchmarkPair::up(stop, times, WEB, false)?;
-        let (mut share, mut size) = (Vec::new(), Vec::new());
+        let mut share = Vec::new();
+        let mut size = Vec::new();
         for _ in 0..WINDOWS {
             window(&mut pair, &mut share, &mut size)?;
         }
@@ -63,7 +64,8 @@ fn window(pair: &mut BenchmarkPair, share: &mut Vec<f64>, size: &mut Vec<f64>) -
 
 /// The share of one core that a node takes within `span`, in percent.
 pub fn busy_percent(pair: &mut BenchmarkPair, side: PairSide, span: Duration) -> Result<f64> {
-    let (from, before) = (Instant::now(), busy_ns(pair.processes(side)?)?);
+    let from = Instant::now();
+    let before = busy_ns(pair.processes(side)?)?;
     pair.idle(span)?;
     let busy = busy_ns(pair.processes(side)?)?.saturating_sub(before);
     Ok(Duration::from_nanos(busy).as_secs_f64() / from.elapsed().as_secs_f64() * 100.0)

@@ -22,7 +22,8 @@ pub fn measure(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
 fn open_pages(stop: &StopSignal, figures: &mut Figures) -> Result<()> {
     let mut pair = BenchmarkPair::up(stop, FASTEST, WEB, false)?;
     let _web = serve(&mut pair, PairSide::Alpha)?;
-    let (mut quiet, mut watched) = (LatenessSamples::default(), LatenessSamples::default());
+    let mut quiet = LatenessSamples::default();
+    let mut watched = LatenessSamples::default();
     let grids = part(&mut pair, &mut quiet, None, |pair| pair.idle(SPAN))?;
     let streams = PAGES.map(|pages| {
         let words =

@@ -80,7 +80,8 @@ impl BenchmarkPair {
     /// Waits until the pair is healthy, and one node runs all groups and responds steadily. Returns that node.
     pub fn settled(&self) -> Result<PairSide> {
         let owner = self.until("both nodes online, all links up and one active node", |pair| {
-            let (first, second) = (owner(&pair.alpha)?, owner(&pair.beta)?);
+            let first = owner(&pair.alpha)?;
+            let second = owner(&pair.beta)?;
             Ok(first.filter(|_| first == second))
         })?;
         let from = Instant::now();

@@ -117,7 +117,8 @@ impl CheckReport {
             1 => format!("1 {word}"),
             n => format!("{n} {word}s"),
         };
-        let (errors, warnings) = (number(Severity::Error, "error"), number(Severity::Warning, "warning"));
+        let errors = number(Severity::Error, "error");
+        let warnings = number(Severity::Warning, "warning");
         let verdict = if self.reading.configuration.is_some() { "The node can start" } else { "The node cannot start" };
         format!("{verdict}: {errors}, {warnings}, {}.\n", number(Severity::Note, "note"))
     }

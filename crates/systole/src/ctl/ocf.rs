@@ -14,9 +14,10 @@ const COMMON_PREFIXES: [&str; 3] = ["trace_", "CRM_meta_", "OCF_"];
 /// Returns a warning for each unknown or missing parameter of an OCF agent.
 pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
-    let (path, environment) =
-        (configuration.directory.join("haresources"), Arc::new(ScriptEnvironment::new(configuration)));
-    let (mut metadata, mut found) = (BTreeMap::new(), Vec::new());
+    let path = configuration.directory.join("haresources");
+    let environment = Arc::new(ScriptEnvironment::new(configuration));
+    let mut metadata = BTreeMap::new();
+    let mut found = Vec::new();
     for resource in configuration.groups.iter().flat_map(|group| &group.resources) {
         let ResourceKind::Ocf { provider, agent } = &resource.kind else { continue };
         let ocf = OcfAgent::new(provider, agent, resource, "", Arc::clone(&environment));

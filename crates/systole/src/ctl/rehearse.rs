@@ -96,7 +96,8 @@ pub fn run(arguments: &RehearseArgs, paths: &Paths) -> ExitCode {
 }
 
 fn rehearse(stage: RehearsalCluster, word: Option<&str>, progress: &ProgressLine) -> Rehearsal {
-    let (begun, jobs) = (Instant::now(), jobs());
+    let begun = Instant::now();
+    let jobs = jobs();
     let asked = stage.catalogue().into_iter().filter(|incident| word.is_none_or(|word| incident.name.contains(word)));
     let rows = stage.singles(asked.collect(), jobs, progress.counted("single faults"));
     let whole = word.is_none().then(|| {

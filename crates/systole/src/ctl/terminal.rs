@@ -54,7 +54,9 @@ fn broken(line: &str, columns: usize) -> String {
     let last = line.rfind("  ").map(|at| at + 2).filter(|at| *at > indent && width(&line[..*at]) <= columns / 3);
     let (head, rest) = line.split_at(last.unwrap_or(indent));
     let hang = last.map_or(indent + 2, |_| width(head)).min(columns / 2);
-    let (mut out, mut used, mut gap) = (head.to_owned(), width(head), "");
+    let mut out = head.to_owned();
+    let mut used = width(head);
+    let mut gap = "";
     let new_line = format!("\n{:hang$}", "");
     for cell in rest.split("  ").map(str::trim).filter(|cell| !cell.is_empty()) {
         let whole = hang + width(cell) <= columns;

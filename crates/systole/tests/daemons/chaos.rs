@@ -71,7 +71,8 @@ fn run(seed: u64, span: Duration) {
             break;
         }
         let mut dice = Dice::new(seed, turn);
-        let (one, from) = (ChaosFault::roll(&mut dice), Instant::now());
+        let one = ChaosFault::roll(&mut dice);
+        let from = Instant::now();
         let lasts = Duration::from_millis(1000 + dice.next() % (LONGEST * 1000 - 1000));
         one.inject(&mut pair, &router);
         std::thread::sleep(lasts.saturating_sub(from.elapsed()));

@@ -188,7 +188,8 @@ impl ManualLab {
                 };
                 self.type_until(*number, before, shown);
                 if copy {
-                    let (from, to) = (self.machines[0].path("/etc/ha.d"), self.machines[1].path("/etc"));
+                    let from = self.machines[0].path("/etc/ha.d");
+                    let to = self.machines[1].path("/etc");
                     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
                 }
             }

@@ -126,7 +126,8 @@ impl TestPair {
 
     /// Enables or disables recording for daemons that are started later.
     pub fn record(&mut self, on: bool) {
-        (self.alpha.record, self.beta.record) = (on, on);
+        self.alpha.record = on;
+        self.beta.record = on;
     }
 
     /// Sets a fixed timer of the product (src/timer.rs) for the daemons that are started after this call.
@@ -168,12 +169,9 @@ impl TestPair {
 }
 
 impl<M: Logs> TestPair<M> {
-    pub fn new(turn: Option<TestPermit>, patience: Duration, mut equip: impl FnMut(LabNode) -> M) -> TestPair<M> {
-        let wiring = PairOptions {
-            program: Some(env!("CARGO_BIN_EXE_systole").as_ref()),
-            timeout: patience,
-            ..PairOptions::default()
-        };
+    pub fn new(turn: Option<TestPermit>, timeout: Duration, mut equip: impl FnMut(LabNode) -> M) -> TestPair<M> {
+        let wiring =
+            PairOptions { program: Some(env!("CARGO_BIN_EXE_systole").as_ref()), timeout, ..PairOptions::default() };
         let mut inner =
             systole_lab::LabPair::new(&StopSignal::new().unwrap(), &wiring, |node| Ok(equip(node))).unwrap();
         inner.browse(Duration::from_secs(1) / ASKED).unwrap();

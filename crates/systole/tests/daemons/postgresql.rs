@@ -43,7 +43,8 @@ fn timed(site: &DatabaseSite, what: &str, from: Instant) {
 #[test]
 fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
     let mut site = DatabaseSite::new(&Systole::Mounted);
-    let (begun, before) = (Instant::now(), [ALPHA, BETA].map(|machine| landmark(&site, machine)));
+    let begun = Instant::now();
+    let before = [ALPHA, BETA].map(|machine| landmark(&site, machine));
     for (from, to) in [(ALPHA, BETA), (BETA, ALPHA)] {
         let asked = Instant::now();
         site.at(from).sh("systole standby");
@@ -55,7 +56,8 @@ fn a_planned_move_and_the_death_of_the_standby_lose_nothing() {
     // The set-up can be repeated at any time, on either node.
     site.pair.both().into_iter().for_each(|member| _ = member.sh("cd /etc; systole --config-dir ha.d copy setup"));
 
-    let (killed, number) = (Instant::now(), copy(&site, ALPHA)["number"].as_u64().unwrap());
+    let killed = Instant::now();
+    let number = copy(&site, ALPHA)["number"].as_u64().unwrap();
     assert!(signal(&site.at(BETA).node.pids(|seen| seen.name == "postgres").unwrap(), Signal::KILL));
     site.wait("a new line", || copy(&site, ALPHA)["number"].as_u64().is_some_and(|new| new > number));
     site.heals();

@@ -38,7 +38,8 @@ fn state(member: &TestNode, file: &str) -> Vec<u8> {
 
 /// Installs and starts another version on a stopped node, and checks that its identity is kept.
 fn upgrade(member: &mut TestNode, program: &str) {
-    let (uuid, life) = (state(member, "hb_uuid"), state(member, "hb_generation"));
+    let uuid = state(member, "hb_uuid");
+    let life = state(member, "hb_generation");
     install(member, program);
     member.start();
     assert_eq!(state(member, "hb_uuid"), uuid);
@@ -88,7 +89,8 @@ fn change_over(released: &str) {
     install(&pair.alpha, released);
     install(&pair.beta, released);
     pair.up();
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     pair.beta.stop();
     upgrade(&mut pair.beta, TODAY);
     pair.both_active();
@@ -198,7 +200,8 @@ fn files_that_a_released_version_accepts_are_accepted_and_mean_the_same() {
     for script in files::SCRIPTS {
         write(&pair.alpha.node, &format!("resource.d/{script}"), "#!/bin/sh\necho stopped\n", 0o755);
     }
-    let (mut wrong, mut refused_by_all) = (String::new(), Vec::new());
+    let mut wrong = String::new();
+    let mut refused_by_all = Vec::new();
     let released = released();
     let programs = released.iter().enumerate().map(|(number, program)| {
         let place = format!("/var/released-{number}");

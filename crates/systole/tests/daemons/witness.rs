@@ -199,7 +199,8 @@ fn the_line_is_added_and_removed_node_by_node_without_an_outage() {
     let (mut pair, mut pi) = three(TIMES, "");
     pair.up();
     says(&pair.alpha, &["check"], 0, "A witness prevents a split brain during a partition");
-    let (from, line) = (Instant::now(), format!("#@ witness pi {THIRD}\n"));
+    let from = Instant::now();
+    let line = format!("#@ witness pi {THIRD}\n");
     pair.edit(|text| format!("{text}{line}"));
     pi.sh(&format!("echo '{line}' >>/etc/ha.d/ha.cf"));
     pi.start();

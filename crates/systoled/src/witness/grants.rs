@@ -33,8 +33,8 @@ impl GrantFile {
         witness: &mut WitnessVoter,
     ) -> GrantFile {
         let pair = GroupId::of_key(&format!("{} {} {}", directory.display(), one.min(other), one.max(other)));
-        let (store, name) =
-            (StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands), format!("book.{:08x}", pair.0));
+        let store = StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Hands);
+        let name = format!("book.{:08x}", pair.0);
         if let FileContent::Bytes(bytes) = store.read(&name) {
             witness.grants = grants::parse(&bytes);
         }
@@ -45,7 +45,8 @@ impl GrantFile {
     /// only after a failure.
     pub fn write_for(&mut self, message: &Message, witness: &mut WitnessVoter) {
         if witness.grants.is_some() && self.checked.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
-            (witness.disk_failed, self.checked) = (self.store.has_room().is_err(), Some(Instant::now()));
+            witness.disk_failed = self.store.has_room().is_err();
+            self.checked = Some(Instant::now());
         }
         let Some(book) = witness.next_grants(message, || new_session_id() as u32) else { return };
         let written = self.store.replace(&self.name, grants::text(&book).as_bytes());

@@ -98,7 +98,8 @@ impl ServedPairs {
                     "systoled: answering {one} and {other} as their witness {}, on UDP port {}",
                     duty.name, duty.port
                 );
-                let (life, now) = (Generation(wall_ms() / 1000), Moment(monotonic_ns()));
+                let life = Generation(wall_ms() / 1000);
+                let now = Moment(monotonic_ns());
                 let mut witness = WitnessVoter::new(duty.name.clone(), duty.nodes.clone(), life, now);
                 let book = GrantFile::open(&self.state_dir, directory, &duty.nodes, &mut witness);
                 let session = WireSession::new(keys, &duty.name, &duty.nodes, new_session_id());

@@ -39,12 +39,15 @@ pub(super) fn push(out: &mut String, word: &GrantAnnouncement) {
 
 pub(super) fn parse(value: &str, version: u16) -> Option<GrantAnnouncement> {
     let mut parts = SplitParts { rest: Some(value), mark: b'/' };
-    let (copy, number, right) = (GroupId(eight_digits(parts.next()?)?), hex(parts.next()?)?, parts.next()?);
+    let copy = GroupId(eight_digits(parts.next()?)?);
+    let number = hex(parts.next()?)?;
+    let right = parts.next()?;
     let right = match right.strip_prefix('w') {
         Some(mark) => WriteGrant::Both(GrantArbiter::Witness(eight_digits(mark)?)),
         None => of_letter(&RIGHTS, right)?,
     };
-    let (asks, complete) = (of_letter(&ASKING, parts.next()?)?, flag(parts.next()?)?);
+    let asks = of_letter(&ASKING, parts.next()?)?;
+    let complete = flag(parts.next()?)?;
     let word = GrantAnnouncement { replica: copy, term: GrantTerm { number, grant: right }, asks, in_sync: complete };
     (version > BEAT_VERSION || parts.next().is_none()).then_some(word)
 }

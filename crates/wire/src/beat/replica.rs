@@ -51,7 +51,8 @@ pub(crate) fn decode(text: &str) -> Vec<ReplicaReport> {
 
 fn decode_one(word: &str) -> Option<ReplicaReport> {
     let mut parts = word.split('/');
-    let (copy, flags) = (GroupId(eight_digits(parts.next()?)?), hex(parts.next()?)?);
+    let copy = GroupId(eight_digits(parts.next()?)?);
+    let flags = hex(parts.next()?)?;
     let identity = hex(parts.next()?).and_then(|number| u32::try_from(number).ok());
     let position =
         hex(parts.next()?).zip(hex(parts.next()?)).map(|(timeline, offset)| LogPosition { timeline, offset });
@@ -88,7 +89,8 @@ mod tests {
             }),
             detail: Some(ReplicaDetail { kind: DetailKind::Blocker, text: "no /srv".to_owned() }),
         };
-        let (reports, text) = ([silent, full], "00000001/0//// 00000002/f/a/3/ff/bno%20%2fsrv");
+        let reports = [silent, full];
+        let text = "00000001/0//// 00000002/f/a/3/ff/bno%20%2fsrv";
         assert_eq!(encode(&reports), text);
         assert_eq!(decode(text), reports);
         assert_eq!(decode("00000001/10////xnew/more 00000002/7 é"), reports[..1]);

@@ -53,7 +53,8 @@ pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
 
 pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
     let mut parts = SplitParts { rest: Some(value), mark: b'/' };
-    let (third, number) = (eight_digits(parts.next()?)?, hex(parts.next()?)?);
+    let third = eight_digits(parts.next()?)?;
+    let number = hex(parts.next()?)?;
     let flags = hex(parts.next()?).filter(|flags| *flags < 8 || version > BEAT_VERSION)?;
     let bits: u8 = small(parts.next()?)?;
     let extensions = if bits == u8::MAX { 0 } else { bits & (EXTENDED | ISOLATED | DISK_FAILED) };
@@ -62,10 +63,12 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
         Some(ExclusionRequest { against: NodeIndex(small(seat)?), cause: of_letter(&CAUSES, cause)? })
     })?;
     let mut seat = || Some(optional(parts.next()?, small)?.map(NodeIndex));
-    let (out, spares) = (seat()?, seat()?);
+    let out = seat()?;
+    let spares = seat()?;
     let backs_ms = small(parts.next()?)?;
     let folder = pair(&mut parts, small, hex)?.map(|(mark, number)| StoreHead { identity: mark, number });
-    let (mut challenge, mut response) = (None, None);
+    let mut challenge = None;
+    let mut response = None;
     if version >= BEAT_WITH_CHALLENGE && parts.rest.is_some() {
         challenge = pair(&mut parts, hex, small)?.map(|(number, value)| StoreChallenge { number, value });
         response = pair(&mut parts, small, super::flag)?.map(|(value, passed)| ChallengeResponse { value, passed });

@@ -84,7 +84,8 @@ fn a_bad_node_name_never_reaches_a_log_raw() {
 fn a_rexmit_counts_in_decimal_and_everything_else_in_hex() {
     let common = [("src", "alpha"), ("hg", "1"), ("ts", "1")];
     let body = |own: &[(&'static str, &'static str)]| read(&[own, &common].concat()).unwrap().0.body;
-    let (first, last) = (Sequence(16), Sequence(20));
+    let first = Sequence(16);
+    let last = Sequence(20);
     assert_eq!(body(&[("t", "NS_rexmit"), ("firstseq", "16"), ("lastseq", "20")]), MessageBody::Rexmit { first, last });
     let info = String::new();
     assert_eq!(body(&[("t", "NS_nak_rexmit"), ("firstseq", "10")]), MessageBody::RexmitRefused { first, info });
@@ -163,7 +164,8 @@ fn what_receivers_would_refuse_is_not_written() {
     let bad = |body| encode(&Message { body, ..message.clone() }, &stamp);
     let key = "web\nauth=1 0".to_owned();
     assert_eq!(bad(MessageBody::IpRequest { key }), Err(EncodeError::BadValue("ipaddr")));
-    let (node, result) = ("no node".to_owned(), "OK".to_owned());
+    let node = "no node".to_owned();
+    let result = "OK".to_owned();
     assert!(matches!(bad(MessageBody::Stonith { node, result }), Err(EncodeError::BadNode("node", _))));
     let nodes = (0..300).map(|i| NodeName::new(&format!("n{i}")).unwrap()).collect();
     assert_eq!(bad(MessageBody::RepNodes { nodes, deleted: vec![] }), Err(EncodeError::TooMany));

@@ -183,10 +183,13 @@ impl FrameWriter {
     }
 
     fn decimal(&mut self, name: Name, number: u64) -> Result<(), EncodeError> {
-        let (mut digits, mut rest, mut first) = ([0; 20], number, 20usize);
+        let mut digits = [0; 20];
+        let mut rest = number;
+        let mut first = 20usize;
         for digit in digits.iter_mut().rev() {
             *digit = b'0'.wrapping_add((rest % 10) as u8);
-            (rest, first) = (rest / 10, first.saturating_sub(1));
+            rest = rest / 10;
+            first = first.saturating_sub(1);
             if rest == 0 {
                 break;
             }

@@ -44,7 +44,8 @@ impl SealedContent {
     }
 
     pub(super) fn read(mut bytes: &[u8]) -> Result<SealedContent, DecodeError> {
-        let (first, second) = (take(&mut bytes)?, take(&mut bytes)?);
+        let first = take(&mut bytes)?;
+        let second = take(&mut bytes)?;
         let word = first >> 1;
         if first & 1 == 0 {
             // An excessive count is harmless: reading fails at the end of the input.

@@ -37,7 +37,8 @@ fn the_bytes_are_those_of_the_format() {
 
 #[test]
 fn no_bit_can_be_changed_and_no_byte_cut_or_added() {
-    let (bytes, keys) = (sealed(HEADER_OF_ALPHA), keys("ours"));
+    let bytes = sealed(HEADER_OF_ALPHA);
+    let keys = keys("ours");
     assert_eq!(open(&mut CipherCache::default(), &bytes, &keys).unwrap().into_inner(), (HEADER_OF_ALPHA, whole()));
     let flipped = (0..bytes.len() * 8).map(|bit| {
         let mut bytes = bytes.clone();
@@ -95,7 +96,8 @@ fn plaintext_is_rejected_under_encryption_unless_explicitly_accepted() {
 
 #[test]
 fn a_serial_link_finds_a_sealed_frame_behind_a_cut_one() {
-    let (line, mut stream) = (line(&sealed(HEADER_OF_ALPHA)), TextStream::new());
+    let line = line(&sealed(HEADER_OF_ALPHA));
+    let mut stream = TextStream::new();
     stream.push(&[&line[..30], &line].concat());
     assert_eq!(stream.next(&keys("ours")), Some(Err(DecodeError::Cut)));
     assert_eq!(stream.next(&keys("ours")).unwrap().unwrap().get().get("src"), Some(FieldValue::Text(b"alpha")));

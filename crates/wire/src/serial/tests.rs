@@ -16,8 +16,10 @@ fn keys() -> KeyRing {
 
 /// Feeds the bytes in chunks of `step`, and returns the re-encoded frames and the errors.
 fn read(bytes: &[u8], step: usize) -> (Vec<Vec<u8>>, Vec<DecodeError>) {
-    let (mut stream, keys) = (TextStream::new(), keys());
-    let (mut frames, mut damage) = (Vec::new(), Vec::new());
+    let mut stream = TextStream::new();
+    let keys = keys();
+    let mut frames = Vec::new();
+    let mut damage = Vec::new();
     for piece in bytes.chunks(step) {
         stream.push(piece);
         while let Some(result) = stream.next(&keys) {
@@ -116,7 +118,8 @@ fn memory_is_bounded_and_frames_come_again_afterwards() {
     let noise = vec![0xff; 400_000];
     for flood in [&endless, &noise] {
         for step in [1000, flood.len()] {
-            let (mut stream, keys) = (TextStream::new(), keys());
+            let mut stream = TextStream::new();
+            let keys = keys();
             let mut damage = Vec::new();
             for piece in flood.chunks(step) {
                 stream.push(piece);

@@ -113,7 +113,8 @@ impl WireSession {
         word: u64,
         echoed: bool,
     ) -> Option<ReceivedMessage> {
-        let (message, seals) = (&mut heard.message, self.seals());
+        let message = &mut heard.message;
+        let seals = self.seals();
         // Pass on messages from unknown senders: the core reports unknown and cloned nodes.
         let Some(peer) = self.peers.iter_mut().find(|peer| peer.name == message.from) else { return Some(heard) };
         let life = peer.session_mut(header.session)?;

@@ -26,7 +26,8 @@ struct SessionNode {
 impl SessionNode {
     fn start(name: &str, generation: u64, life: u64) -> SessionNode {
         let [me, nodes @ ..] = [name, "alpha", "beta"].map(|name| NodeName::new(name).unwrap());
-        let (generation, sequence) = (Some(Generation(generation)), Some(Sequence(1 << 29)));
+        let generation = Some(Generation(generation));
+        let sequence = Some(Sequence(1 << 29));
         let last = Message {
             from: me.clone(),
             uuid: None,
@@ -88,7 +89,8 @@ fn talk(one: &mut SessionNode, other: &mut SessionNode, rounds: usize) -> Vec<En
 }
 
 fn pair() -> (SessionNode, SessionNode) {
-    let (mut alpha, mut beta) = (SessionNode::start("alpha", 1, 0xa1), SessionNode::start("beta", 1, 0xb1));
+    let mut alpha = SessionNode::start("alpha", 1, 0xa1);
+    let mut beta = SessionNode::start("beta", 1, 0xb1);
     talk(&mut alpha, &mut beta, 3);
     (alpha, beta)
 }
@@ -151,7 +153,8 @@ fn replay_acknowledges_nothing_after_sequence_numbers_repeat() {
 #[test]
 fn replays_of_old_sessions_do_not_disturb_a_pair() {
     let recordings: Vec<EncodedMessage> = (1..20).map(|life| SessionNode::start("alpha", life, life).beat()).collect();
-    let (mut alpha, mut beta) = (SessionNode::start("alpha", 20, 0xa1), SessionNode::start("beta", 1, 0xb1));
+    let mut alpha = SessionNode::start("alpha", 20, 0xa1);
+    let mut beta = SessionNode::start("beta", 1, 0xb1);
     for _ in 0..5 {
         assert!(beta.hear(&alpha.beat()).is_some());
         recordings.iter().for_each(|recorded| drop(beta.hear(recorded)));
@@ -180,8 +183,9 @@ fn final_messages_are_fresh_and_reuse_no_nonce() {
     let (alpha, mut beta) = pair();
     let said = [7, 8].map(|process| {
         let mut hands = SessionNode::start("alpha", 1, alpha.session.id());
-        (hands.session, hands.last, hands.heard) =
-            (hands.session.for_final_messages(process), alpha.last.clone(), alpha.heard.clone());
+        hands.session = hands.session.for_final_messages(process);
+        hands.last = alpha.last.clone();
+        hands.heard = alpha.heard.clone();
         let written = hands.beat();
         assert_eq!(beta.hear(&written).as_ref(), Some(&hands.last));
         sealed::open(&mut CipherCache::default(), &written.datagram, &keys(1)).unwrap().get().0.number

@@ -70,7 +70,8 @@ fn component(name: &str, module: &str) -> String {
 
 /// Returns the components that one imports, directly or indirectly.
 fn reached_from<'a>(component: &'a str, arrows: &'a ImportGraph) -> BTreeSet<&'a str> {
-    let (mut reached, mut next) = (BTreeSet::new(), vec![component]);
+    let mut reached = BTreeSet::new();
+    let mut next = vec![component];
     while let Some(component) = next.pop() {
         next.extend(
             arrows.get(component).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)),
@@ -99,9 +100,11 @@ fn from_root(module: &str, path: &str, modules: &Modules<'_>) -> Option<String> 
     if let Some(path) = path.strip_prefix("crate::") {
         return Some(path.to_owned());
     }
-    let (mut module, mut rest) = (module, path.strip_prefix("self::").unwrap_or(path));
+    let mut module = module;
+    let mut rest = path.strip_prefix("self::").unwrap_or(path);
     while let Some(above) = rest.strip_prefix("super::") {
-        (module, rest) = (module.rsplit_once("::").map_or("", |(parent, _)| parent), above);
+        module = module.rsplit_once("::").map_or("", |(parent, _)| parent);
+        rest = above;
     }
     // An external crate has the same syntax as a child module, so check that the module exists.
     let first = rest.split("::").next()?;

@@ -26,7 +26,8 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
             let both = [line, lines.get(index + 1).copied().unwrap_or_default()].join(" ");
             for (phrase, fix) in PHRASES {
                 if both.match_indices(phrase).any(|(at, _)| at < line.len() && is_whole_word(&both, at, phrase)) {
-                    let (path, what) = (file.path.clone(), format!("found {phrase:?}"));
+                    let path = file.path.clone();
+                    let what = format!("found {phrase:?}");
                     findings.push(TidyViolation { path, line: index + 1, what, why: WHY, fix: fix.to_owned() });
                 }
             }

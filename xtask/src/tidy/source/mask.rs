@@ -43,7 +43,8 @@ fn starts_word(bytes: &[u8], at: usize) -> bool {
 }
 
 fn block_comment(rest: &[u8]) -> usize {
-    let (mut depth, mut at) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut at = 0;
     while at < rest.len() {
         match rest.get(at..at + 2) {
             Some(b"/*") => (depth, at) = (depth + 1, at + 2),

@@ -18,7 +18,8 @@ pub(crate) fn safe_prefix_len(line: &str) -> Option<usize> {
     let all =
         words(line.as_bytes(), 0, |byte| ha_cf_separator(byte) || matches!(byte, b'#' | b'@' | b'?' | b'"' | b'\''));
     let begins = |(at, word): (usize, &SourceWord)| {
-        let (before, text) = (line[..word.span.start].trim_end_matches([' ', '\t', '?']), word.text.to_lowercase());
+        let before = line[..word.span.start].trim_end_matches([' ', '\t', '?']);
+        let text = word.text.to_lowercase();
         let first = at == 0 || before.ends_with("#@");
         let alike = nearest(&text, ["fence", "fencing", "stonith", "stonith_host"]).is_some();
         (first && (alike || text.starts_with("fence_"))) || text.ends_with("stonith_host")

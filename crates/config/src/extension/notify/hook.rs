@@ -57,8 +57,8 @@ impl Webhook {
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let plain = url.chars().all(|c| !c.is_control() && !matches!(c, '"' | '\\' | '<' | '>' | '{' | '}'));
         let known = matches!(scheme.to_ascii_lowercase().as_str(), "http" | "https");
-        let (server, query) =
-            (format!("{scheme}://{authority}"), query.split_terminator('&').map(Into::into).collect());
+        let server = format!("{scheme}://{authority}");
+        let query = query.split_terminator('&').map(Into::into).collect();
         let hook = Webhook { format: WebhookFormat::Json, server, path: path.to_owned(), query };
         (plain && known && !authority.is_empty()).then(|| Webhook { format: hook.guess(), ..hook })
     }

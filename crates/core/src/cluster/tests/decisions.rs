@@ -23,7 +23,8 @@ fn a_takeover_from_a_silent_node_knows_each_moment_of_the_silence() {
     world.power_cut("a");
     world.until(secs(11), "b serves", |w| w.serves("b"));
     let told = decision(&world, "b");
-    let (silence, wire) = (told.silence.unwrap(), told.arp_probe.unwrap());
+    let silence = told.silence.unwrap();
+    let wire = told.arp_probe.unwrap();
     let heard = silence.last_heard.unwrap();
     let in_order = [heard, silence.questioned.unwrap(), wire.0, wire.1, silence.verdict, told.at];
     assert!(in_order.is_sorted(), "{told:?}");
@@ -38,7 +39,8 @@ fn a_planned_move_knows_who_asked_and_who_let_go() {
     let asked = world.now;
     world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.until(secs(2), "b serves", |w| w.serves("b"));
-    let (gave, took) = (decision(&world, "a"), decision(&world, "b"));
+    let gave = decision(&world, "a");
+    let took = decision(&world, "b");
     assert_eq!((gave.asked, gave.at), (Some(asked), asked));
     assert!(took.letting_go.is_some_and(|at| at <= took.at), "{took:?}");
     assert_eq!((took.from, took.asked, took.silence, took.arp_probe), (Some(name("a")), None, None, None));

@@ -11,8 +11,8 @@ const HANDLER: RequestId = RequestId(7);
 /// Returns the core of a replicated group's active node, the handler's request, and the current time.
 fn holder() -> (Cluster, Input, Moment) {
     let world = TestCluster::settled(&["a", "b"]);
-    let (mut core, settings) =
-        (world.core("a").clone(), ReplicaSettings { id: GroupId(1), risk: false, reports: false });
+    let mut core = world.core("a").clone();
+    let settings = ReplicaSettings { id: GroupId(1), risk: false, reports: false };
     core.groups[0].replica = Some(LocalReplica::new(settings, NodeIndex(0), &GrantRecords::default(), world.now));
     let ask = ClusterRequest::Outdate { group: core.groups[0].settings.key.clone() };
     (core, Input::Requested { id: HANDLER, ask }, world.now)

@@ -131,7 +131,8 @@ fn peer_that_missed_the_early_end_may_keep_its_address() {
         (ArpProbeMode::On, ArpProbeResult::Useless { why: "none".into() }, true),
     ] {
         let mut world = TestCluster::settled(&["a", "b"]);
-        (world.probe, world.arp_result) = (probe, Some(wire));
+        world.probe = probe;
+        world.arp_result = Some(wire);
         world.power_cut("b");
         world.boot("b");
         world.run(secs(70));

@@ -57,7 +57,8 @@ fn the_question_for_the_nodes_is_answered_with_those_of_ha_cf() {
     let mut b = LegacyFixture::joined();
     b.number += 1;
     let mut message = b.frame(b.number, MessageBody::ReqNodes);
-    (message.to, message.to_uuid) = (Some(name("b")), Some(OURS));
+    message.to = Some(name("b"));
+    message.to_uuid = Some(OURS);
     b.receive(message);
     let (_, answer) = b.said.iter().find(|(_, m)| matches!(m.body, MessageBody::RepNodes { .. })).unwrap();
     assert_eq!(answer.body, MessageBody::RepNodes { nodes: vec![name("a"), name("b")], deleted: vec![] });
@@ -177,7 +178,8 @@ fn numbers_not_yet_said_are_not_answered_and_those_before_our_life_are_refused()
 fn a_flood_of_requests_is_no_flood_of_answers() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(120);
-    let (first, last) = (b.beats()[0].sequence.unwrap().0, b.core.sender.last_sequence.0);
+    let first = b.beats()[0].sequence.unwrap().0;
+    let last = b.core.sender.last_sequence.0;
     b.said.clear();
     for _ in 0..100 {
         b.peer_sends_unsequenced(MessageBody::Rexmit { first: Sequence(first), last: Sequence(u64::MAX) });

@@ -80,7 +80,8 @@ fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
         world.run(secs(20));
         // The node's disk was restored from a backup.
         let b = world.node("b");
-        (b.generation, b.chance) = (b.generation - 1, chance);
+        b.generation = b.generation - 1;
+        b.chance = chance;
         world.boot("b");
         let back = |e: &Event| matches!(e, Event::PeerRestarted { .. } | Event::PeerReturned { .. });
         world.until(secs(10), "a hears it", |w| w.count_events("a", back) == 1);
@@ -98,7 +99,8 @@ fn reused_generation_is_accepted_over_a_one_way_link() {
     world.ask("b", ClusterRequest::Shutdown);
     world.run(secs(1));
     let b = world.node("b");
-    (b.generation, b.chance) = (b.generation - 1, 1 << 20);
+    b.generation = b.generation - 1;
+    b.chance = 1 << 20;
     world.cut_from("a", "b");
     world.boot("b");
     let back =
@@ -115,8 +117,8 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
     world.until(secs(15), "b serves", |w| w.serves("b"));
     world.boot("a");
     world.run(secs(5));
-    let rival = forged(&world, "b", "a", 1, Some((ClaimState::Running, 9)));
-    hears(&mut world, "b", rival);
+    let conflicting = forged(&world, "b", "a", 1, Some((ClaimState::Running, 9)));
+    hears(&mut world, "b", conflicting);
     world.until(secs(1), "b gives way", |w| w.here("b") == ClaimState::Idle);
     // After its reboot, a receives nothing, so it starts nothing and announces epoch 0.
     world.cut_from("b", "a");

@@ -224,7 +224,8 @@ impl TestCluster {
         let mut digest = if self.crosswise { u32::from(me.as_str().as_bytes()[0]) } else { 7 };
         if let Some(files) = self.files {
             let (order, other) = files(me.as_str());
-            (preferred, digest) = (order.map(name).to_vec(), other);
+            preferred = order.map(name).to_vec();
+            digest = other;
         }
         ClusterSettings {
             me: me.clone(),
@@ -265,7 +266,9 @@ impl TestCluster {
         node.generation += 1;
         let uuid = Uuid([text.as_bytes()[0]; 16]);
         let known = node.peers.iter().map(|(n, (life, number))| (n.clone(), *life, *number)).collect();
-        let (generation, chance, unstopped) = (Generation(node.generation), node.chance, node.unstopped.clone());
+        let generation = Generation(node.generation);
+        let chance = node.chance;
+        let unstopped = node.unstopped.clone();
         let identity = NodeIdentity {
             uuid,
             generation,
@@ -276,7 +279,9 @@ impl TestCluster {
             rights: Default::default(),
         };
         node.core = Some(Cluster::new(settings, identity, now));
-        let (carrier, runs, lasts) = (node.carrier, node.runs, node.lasts);
+        let carrier = node.carrier;
+        let runs = node.runs;
+        let lasts = node.lasts;
         for link in self.links {
             self.input(text, Input::LinkChanged { link: LinkName(link.into()), open: true, why: "open".into() });
         }
@@ -295,14 +300,16 @@ impl TestCluster {
     /// Kills both daemon processes. The group keeps running, and its addresses last for `lasts` seconds.
     pub fn kill(&mut self, text: &str, lasts: Option<u32>) {
         let node = self.nodes.get_mut(&name(text)).unwrap();
-        (node.core, node.lasts) = (None, lasts);
+        node.core = None;
+        node.lasts = lasts;
         node.inbox.clear();
     }
 
     pub fn power_cut(&mut self, text: &str) {
         let node = self.nodes.get_mut(&name(text)).unwrap();
         node.core = None;
-        (node.runs, node.warm) = (false, false);
+        node.runs = false;
+        node.warm = false;
         node.inbox.clear();
     }
 

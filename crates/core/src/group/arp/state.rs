@@ -61,6 +61,7 @@ impl ArpProbeState {
 
     /// Abandons the running round, because the hands process has exited.
     pub(crate) fn lose_round(&mut self) {
-        (self.asked, self.void) = (None, false);
+        self.asked = None;
+        self.void = false;
     }
 }

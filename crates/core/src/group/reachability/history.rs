@@ -26,7 +26,8 @@ impl ReachabilityHistory {
             self.extend_backoff(deadtime, now);
         }
         if more == 0 {
-            (self.since, self.accepted) = (None, 0);
+            self.since = None;
+            self.accepted = 0;
         } else {
             self.since = if more > self.accepted { self.since.or(Some(now)) } else { None };
         }
@@ -46,12 +47,15 @@ impl ReachabilityHistory {
 
     /// Tolerates a peer's lead of `more` hosts, because the group was moved here deliberately.
     pub(crate) fn accept(&mut self, more: u16) {
-        (self.since, self.accepted) = (None, more);
+        self.since = None;
+        self.accepted = more;
     }
 
     /// Records a move caused by reachability, which lengthens the backoff.
     pub(crate) fn note_move(&mut self, deadtime: Duration, now: Moment) {
-        (self.moves, self.moved, self.since) = (self.recent_moves(deadtime, now).saturating_add(1), Some(now), None);
+        self.moves = self.recent_moves(deadtime, now).saturating_add(1);
+        self.moved = Some(now);
+        self.since = None;
     }
 
     fn recent_moves(&self, deadtime: Duration, now: Moment) -> u32 {

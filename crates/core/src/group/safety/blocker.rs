@@ -46,11 +46,11 @@ pub(crate) enum StartBlocker {
     /// A request for a vote or a lease is in progress.
     AwaitingVote,
     /// The peer is silent here, but the witness or third node still sees it.
-    HeardBy { silent: NodeName, voice: String },
+    HeardBy { silent: NodeName, voter: String },
     /// The peer's heartbeats arrive, but it does not receive ours, and no vote replaces its consent.
     Deaf { node: NodeName },
     /// The peer is silent and the third voter gives no vote, so this node may be the isolated one.
-    NoVote { silent: NodeName, voice: String },
+    NoVote { silent: NodeName, voter: String },
     /// The silent peer was the last of three nodes, and so may run groups without a lease.
     LeftAlone { silent: NodeName, by: NodeName },
     /// The peer went silent while the quorum rule was changing.
@@ -138,10 +138,10 @@ impl fmt::Display for StartBlocker {
             }
             StartBlocker::NeedsLease { silent } => f.write_str(&without_quorum(silent)),
             StartBlocker::AwaitingVote => f.write_str("waiting for a quorum vote"),
-            StartBlocker::HeardBy { silent, voice } => {
+            StartBlocker::HeardBy { silent, voter } => {
                 write!(
                     f,
-                    "{silent} is unreachable from this node, but {voice} still sees it: check the links between \
+                    "{silent} is unreachable from this node, but {voter} still sees it: check the links between \
                      the nodes; {FORCE} {silent}"
                 )
             }
@@ -152,8 +152,8 @@ impl fmt::Display for StartBlocker {
                      {node}"
                 )
             }
-            StartBlocker::NoVote { silent, voice } => {
-                f.write_str(&missing_vote(silent, &format!("there is no quorum without a vote from {voice}")))
+            StartBlocker::NoVote { silent, voter } => {
+                f.write_str(&missing_vote(silent, &format!("there is no quorum without a vote from {voter}")))
             }
             StartBlocker::LeftAlone { silent, by } => {
                 write!(

@@ -52,7 +52,7 @@ impl SafeToTake {
     pub(crate) fn why(&self) -> String {
         self.confirmed_by
             .as_ref()
-            .map_or_else(|| self.ground.to_string(), |voice| format!("{}; confirmed by {voice}", self.ground))
+            .map_or_else(|| self.ground.to_string(), |voter| format!("{}; confirmed by {voter}", self.ground))
     }
     /// Returns the peer that the evidence is about.
     pub(crate) fn from(&self) -> Option<&NodeName> {

@@ -189,8 +189,8 @@ impl Cluster {
                     "{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"
                 ));
             }
-            if let Some(rival) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
-                return Some(format!("{label} also runs on {rival}; see `{ShowStatus}`, then try again"));
+            if let Some(conflicting) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
+                return Some(format!("{label} also runs on {conflicting}; see `{ShowStatus}`, then try again"));
             }
         }
         None

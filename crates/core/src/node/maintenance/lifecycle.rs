@@ -89,7 +89,8 @@ impl Cluster {
             left if left <= SOON => MaintenanceStage::EndsSoon,
             _ => MaintenanceStage::On,
         };
-        let (until, echo) = (at(left_ms), at(left_ms.max(echo_ms)));
+        let until = at(left_ms);
+        let echo = at(left_ms.max(echo_ms));
         self.maintenance = MaintenanceState { number, since: now, until, echo, groups, why, stage, known: false };
         self.sender.send_now();
         let step = if self.maintenance.is_on() { MaintenanceStep::Begun } else { MaintenanceStep::Ended };
@@ -179,7 +180,8 @@ impl Cluster {
 
     pub(super) fn emit_maintenance_event(&mut self, step: MaintenanceStep, elsewhere: bool) {
         let left_ms = ms(self.maintenance.until.since(self.clock.now));
-        let (groups, why) = (self.maintained_keys(), self.maintenance.why.clone());
+        let groups = self.maintained_keys();
+        let why = self.maintenance.why.clone();
         self.emit(Event::Maintenance { step, left_ms, groups, why, elsewhere });
     }
 

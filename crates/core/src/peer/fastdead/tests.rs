@@ -56,7 +56,8 @@ fn packet_loss_increases_the_number_of_probes() {
     let timing = timing(200, 10_000);
     assert_eq!(timing.probes(0.0), 3);
     assert_eq!(timing.probes(0.0001), 3);
-    let (few, many) = (timing.probes(0.1), timing.probes(0.5));
+    let few = timing.probes(0.1);
+    let many = timing.probes(0.5);
     assert!(few > 10 && many > few * 3, "{few} {many}");
     assert_eq!(timing.probes(1.0), 250);
     assert!(timing.adaptive_timeout(worst(210), 0.5) > timing.adaptive_timeout(worst(210), 0.1));

@@ -31,7 +31,9 @@ pub(in crate::quorum) struct ChallengeState {
 impl ChallengeState {
     /// Discards earlier results, after the store has lost its content.
     pub(in crate::quorum) fn void(&mut self) {
-        (self.posted, self.posted_at, self.own_passed) = (None, None, None);
+        self.posted = None;
+        self.posted_at = None;
+        self.own_passed = None;
     }
 
     /// Explains to the operator why the store cannot act as a witness.
@@ -48,7 +50,8 @@ impl ChallengeState {
     }
 
     pub(in crate::quorum) fn fail(&mut self, fault: StoreFault) {
-        (self.fault, self.own_passed) = (Some((fault, PASSES)), None);
+        self.fault = Some((fault, PASSES));
+        self.own_passed = None;
     }
 
     pub(in crate::quorum) fn pass(&mut self, now: Moment) {

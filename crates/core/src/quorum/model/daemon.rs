@@ -79,7 +79,8 @@ impl WitnessModelState {
             let mut asked = self;
             asked.witness_hears(me, node.heard, true, game);
             if asked.ballot.out == Some(seat(1 - me)) {
-                (asked.seconded[me], asked.nodes[me].by_witness) = (true, 0);
+                asked.seconded[me] = true;
+                asked.nodes[me].by_witness = 0;
                 next.push(asked);
             }
             if !node.holds && node.rule().allows_failover(self.seconded[me] && node.by_witness < game.lease) {

@@ -98,7 +98,8 @@ fn running_resource_with_a_missing_tool_is_degraded() {
         let script = format!("#!/bin/sh\n[ -e {} ] || exit 5\n", there.display());
         write_script(&std::path::Path::new(place).join("Disk"), &script);
         let disk = OcfAgent::new("heartbeat", "Disk", &ocf("Disk", ""), "g", Arc::new(crate::testing::environment()));
-        let (limits, turn) = (ActionTimeouts::default(), ProcessLock::default());
+        let limits = ActionTimeouts::default();
+        let turn = ProcessLock::default();
         assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Stopped, "it cannot run here");
         std::fs::write(&there, "").unwrap();
         assert_eq!(disk.status(&limits, &turn).await, AgentStatus::Running);

@@ -46,7 +46,8 @@ fn disks_are_known_by_every_spelling() {
 #[test]
 fn scripts_devices_and_agents_say_what_is_missing_and_nothing_is_started() {
     in_private_network(|| async {
-        let (stage, none) = (ScriptedAgents::new(), AbsentDependencies::default());
+        let stage = ScriptedAgents::new();
+        let none = AbsentDependencies::default();
         let lsb = |name: &str| ResourceKind::Lsb { path: stage.path(name) };
         let shop = stage.agent("shop", "");
         assert_eq!(startable("shop", shop.kind, &none).await, Ok(()));

@@ -98,8 +98,10 @@ async fn a_daemon_that_holds_the_pipe_neither_delays_the_answer_nor_loses_its_pi
 #[test]
 fn a_daemon_keeps_its_pipe_when_this_program_ends() {
     let dir = tempfile::tempdir().unwrap();
-    let (go, said) = (dir.path().join("go"), dir.path().join("said"));
-    let (go, said) = (go.display(), said.display());
+    let go = dir.path().join("go");
+    let said = dir.path().join("said");
+    let go = go.display();
+    let said = said.display();
     let script = format!("(until [ -e {go} ]; do sleep 0.01; done; head -c 200000 /dev/zero && touch {said}) & :");
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let finished = runtime().block_on(shell(&script, LONG).run(&ProcessLock::default())).unwrap();

@@ -29,9 +29,9 @@ pub struct UnitHistory {
 
 impl UnitHistory {
     /// Starts an empty history, with the timeout for unrequested deactivation.
-    pub fn new(patience: Duration) -> UnitHistory {
+    pub fn new(timeout: Duration) -> UnitHistory {
         let (ran, moving, restarts) = Default::default();
-        UnitHistory { deactivation_timeout: patience, ran, moving, restarts, due: None }
+        UnitHistory { deactivation_timeout: timeout, ran, moving, restarts, due: None }
     }
 
     /// Returns the state to show in `status`, if it is unusual.
@@ -50,7 +50,8 @@ impl UnitHistory {
         let (state, since) =
             self.moving.entry(unit.name.clone()).or_insert_with(|| (unit.state.clone(), Instant::now()));
         if *state != unit.state {
-            (*state, *since) = (unit.state.clone(), Instant::now());
+            *state = unit.state.clone();
+            *since = Instant::now();
         }
         let limit = match state.as_str() {
             _ if unit.awaits_restart() => Some(PAUSE),
@@ -108,13 +109,15 @@ impl SystemdUnit {
 
     fn transition_timeout(&self, name: &str, unit: &UnitSnapshot, course: &mut UnitHistory) -> Option<String> {
         let (since, limit) = course.limit(unit);
-        let (limit, see) = (limit?, format!("(see: systemctl status {name})"));
+        let limit = limit?;
+        let see = format!("(see: systemctl status {name})");
         if since.elapsed() < limit {
             let until = since + limit;
             course.due = Some(course.due.map_or(until, |due| due.min(until)));
             return None;
         }
-        let (state, seconds) = (&unit.state, limit.as_secs());
+        let state = &unit.state;
+        let seconds = limit.as_secs();
         if unit.awaits_restart() {
             return Some(format!("{name} exited, and systemd has not restarted it within {seconds} s {see}"));
         }

@@ -73,8 +73,11 @@ impl UnitSnapshot {
         let keys = BTreeSet::from_iter([STARTS, STARTED_BY, STOPS, TRIGGERS, TRIGGERED_BY].concat());
         let lists = keys.into_iter().map(|key| (key, take(&mut all, key).unwrap_or_default())).collect();
         let mut text = |key| take::<String>(&mut all, key).unwrap_or_default();
-        let (name, state, sub) = (text("Id"), text("ActiveState"), text("SubState"));
-        let (load, file) = (text("LoadState"), text("UnitFileState"));
+        let name = text("Id");
+        let state = text("ActiveState");
+        let sub = text("SubState");
+        let load = text("LoadState");
+        let file = text("UnitFileState");
         let job: Option<(u32, OwnedObjectPath)> = take(&mut all, "Job");
         // A zero timestamp means that the conditions were never evaluated.
         let unmet = take(&mut all, "ConditionTimestamp").is_some_and(|at: u64| at > 0)
@@ -123,7 +126,8 @@ impl UnitSnapshot {
             "inactive" | "failed" => {
                 let remains = async { own.get_property::<bool>("RemainAfterExit").await.unwrap_or_default() };
                 let (remains, kind) = tokio::join!(remains, text("Type"));
-                (self.stays, self.once) = (self.stays || remains, !remains && kind == "oneshot");
+                self.stays = self.stays || remains;
+                self.once = !remains && kind == "oneshot";
                 let well = self.state == "inactive" && self.result == "success";
                 self.trigger = if well { self.find_trigger(bus).await? } else { None };
                 if self.trigger.is_some() { UnitActivity::OnDemand } else { UnitActivity::Inactive }

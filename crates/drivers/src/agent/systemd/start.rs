@@ -16,7 +16,8 @@ pub async fn start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<ActionFa
 }
 
 async fn try_to_start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<ActionFailure>> {
-    let (manager, before) = (bus.manager().await?, UnitTree::of(bus, name).await?);
+    let manager = bus.manager().await?;
+    let before = UnitTree::of(bus, name).await?;
     for unit in before.units() {
         reset_failed(&manager, &unit.name).await;
     }
@@ -45,7 +46,8 @@ async fn try_to_start(bus: &SystemdBus, name: &str) -> zbus::Result<Option<Actio
 
 /// Waits for worker units that are still starting, and returns the resulting state.
 async fn wait_for_workers(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree> {
-    let (manager, whole) = (bus.manager().await?, UnitTree::of(bus, name).await?);
+    let manager = bus.manager().await?;
+    let whole = UnitTree::of(bus, name).await?;
     let mut waited = false;
     for part in whole.parts.iter().filter(|part| part.unit.doing == UnitActivity::InTransition) {
         // Joins the start that is under way.

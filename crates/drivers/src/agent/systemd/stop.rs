@@ -41,7 +41,8 @@ pub async fn stop(bus: &SystemdBus, name: &str) -> zbus::Result<String> {
 
 /// Returns the sockets that only this unit pulled in. Left listening, they would activate it again.
 async fn sockets(bus: &SystemdBus, unit: &UnitSnapshot) -> zbus::Result<Vec<String>> {
-    let (known, mut found) = (BTreeSet::from([unit.name.clone()]), Vec::new());
+    let known = BTreeSet::from([unit.name.clone()]);
+    let mut found = Vec::new();
     for name in unit.triggered_by().filter(|name| unit.starts().any(|started| started == *name)) {
         let socket = UnitSnapshot::of(bus, name).await?;
         if socket.doing == UnitActivity::Runs && socket.is_only_for(&known) {

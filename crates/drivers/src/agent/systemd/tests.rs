@@ -72,7 +72,8 @@ fn bus(systemd: &Throwaway) -> SystemdBus {
 
 /// Watches a unit in a task that returns how it ended. Returns once the watch has seen the unit.
 async fn watch(unit: &Arc<SystemdUnit>) -> tokio::task::JoinHandle<String> {
-    let (unit, (seen, mut first)) = (Arc::clone(unit), tokio::sync::mpsc::unbounded_channel());
+    let unit = Arc::clone(unit);
+    let (seen, mut first) = tokio::sync::mpsc::unbounded_channel();
     let watch = tokio::spawn(async move { unit.wait_for_exit(LONG, &move |_| _ = seen.send(())).await });
     tokio::time::timeout(LONG, first.recv()).await.expect("the watch did not begin").expect("the unit had ended");
     watch
@@ -128,7 +129,8 @@ async fn units_start_stop_and_fail_as_systemd_says() {
     assert!(start("nosuch").await.unwrap_err().contains("nosuch.service not found"));
     assert_eq!((status("nosuch").await, stop("nosuch").await), (AgentStatus::Stopped, Ok(())));
 
-    let (hung, one_minute) = (unit("hung"), ActionTimeouts { start: LONG, ..limits });
+    let hung = unit("hung");
+    let one_minute = ActionTimeouts { start: LONG, ..limits };
     let (ended, ()) = tokio::join!(hung.act(AgentAction::Start, &one_minute), async {
         until_state(&hung, |state| matches!(state, AgentStatus::Partial(_))).await;
         skip_time(LONG).await;
@@ -340,7 +342,8 @@ async fn job_result_is_polled_when_its_signal_is_lost() {
 async fn a_start_that_somebody_kills_is_told_from_one_that_fails() {
     let unit =
         |how: &str| format!("[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nExecStart=/bin/sh -c '{how}'\n");
-    let (killed, fails) = (unit("kill -KILL $$$$"), unit("exit 1"));
+    let killed = unit("kill -KILL $$$$");
+    let fails = unit("exit 1");
     let systemd = boot(&[("killed.service", &killed), ("fails.service", &fails)]);
     for (name, wanted) in [("killed", true), ("fails", false)] {
         let failure = SystemdUnit::new(name, bus(&systemd))

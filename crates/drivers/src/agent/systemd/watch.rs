@@ -24,9 +24,9 @@ pub type StateCallback<'a> = &'a (dyn Fn(Option<ServiceActivity>) + Sync);
 impl SystemdUnit {
     /// Waits until the unit fails and is not being restarted, and returns the reason. A completed oneshot unit never
     /// fails. `patience` limits the time in `deactivating` without a stop job.
-    pub async fn wait_for_exit(&self, patience: Duration, tell: StateCallback<'_>) -> String {
+    pub async fn wait_for_exit(&self, timeout: Duration, tell: StateCallback<'_>) -> String {
         loop {
-            if let Ok(why) = self.watch(patience, tell).await {
+            if let Ok(why) = self.watch(timeout, tell).await {
                 let is_failed_start = wall_ms().saturating_sub(*self.started_ms.lock()) < EARLY_END_MS;
                 return if is_failed_start { why + &self.journal_since_start().await } else { why };
             }
@@ -34,8 +34,10 @@ impl SystemdUnit {
         }
     }
 
-    async fn watch(&self, patience: Duration, tell: StateCallback<'_>) -> zbus::Result<String> {
-        let (mut known, mut signals, mut course) = (BTreeSet::new(), Vec::new(), UnitHistory::new(patience));
+    async fn watch(&self, timeout: Duration, tell: StateCallback<'_>) -> zbus::Result<String> {
+        let mut known = BTreeSet::new();
+        let mut signals = Vec::new();
+        let mut course = UnitHistory::new(timeout);
         loop {
             let (whole, seen) = while_draining(&mut signals, UnitTree::of(&self.bus, &self.name)).await;
             let whole = whole?;

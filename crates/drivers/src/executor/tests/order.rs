@@ -110,12 +110,14 @@ fn start_waits_for_a_lease_without_blocking_other_groups() {
 fn removed_resource_is_stopped_after_a_cancelled_job() {
     in_private_network(|| async {
         veth_pair();
-        let (stage, run_dir) = (ScriptedAgents::new(), tempfile::tempdir().unwrap());
+        let stage = ScriptedAgents::new();
+        let run_dir = tempfile::tempdir().unwrap();
         let around = ExecutorOptions { run_dir: Some(run_dir.path().to_owned()), ..ExecutorOptions::default() };
         let place = stage.dir.path().display().to_string();
         let slow =
             format!("[ $action = stop ] && {{ touch {place}/ending; until [ -e {place}/go ]; do sleep 0.01; done; }}");
-        let (service, old) = (address("10.9.0.7/24/left"), stage.agent("old", &slow));
+        let service = address("10.9.0.7/24/left");
+        let old = stage.agent("old", &slow);
         let mut bench = ExecutorFixture::new(vec![vec![service.clone(), old]], &around);
         bench.executor.inspect_all().await;
         assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
@@ -138,7 +140,8 @@ fn removed_resource_is_stopped_after_a_cancelled_job() {
 fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
     in_private_network(|| async {
         veth_pair();
-        let (stage, run_dir) = (ScriptedAgents::new(), tempfile::tempdir().unwrap());
+        let stage = ScriptedAgents::new();
+        let run_dir = tempfile::tempdir().unwrap();
         let around = ExecutorOptions { run_dir: Some(run_dir.path().to_owned()), ..usual() };
         let [shop, old, new] = ["shop", "old", "new"].map(|name| stage.agent(name, ""));
         let service = address("10.9.0.7/24/left");
@@ -171,14 +174,17 @@ fn a_changed_line_stops_what_is_gone_and_starts_what_is_new() {
 fn removed_resources_are_stopped_after_a_crash() {
     in_private_network(|| async {
         veth_pair();
-        let (stage, run_dir) = (ScriptedAgents::new(), tempfile::tempdir().unwrap());
+        let stage = ScriptedAgents::new();
+        let run_dir = tempfile::tempdir().unwrap();
         let around = ExecutorOptions { run_dir: Some(run_dir.path().to_owned()), ..ExecutorOptions::default() };
         let place = stage.dir.path().display().to_string();
         let slow = |name: &str| {
             let wait = format!("touch {place}/{name}.ending; until [ -e {place}/go ]; do sleep 0.01; done");
             stage.agent(name, &format!("[ $action = stop ] && {{ {wait}; }}"))
         };
-        let (service, old, aside) = (address("10.9.0.7/24/left"), slow("old"), slow("aside"));
+        let service = address("10.9.0.7/24/left");
+        let old = slow("old");
+        let aside = slow("aside");
         let mut bench =
             ExecutorFixture::new(vec![vec![service.clone(), old], vec![address("10.9.0.9/24/left"), aside]], &around);
         bench.executor.inspect_all().await;

@@ -51,7 +51,8 @@ async fn an_agent_that_stumbles_or_says_yes_to_anything_has_switched_nothing_off
 #[tokio::test]
 async fn an_agent_that_is_given_up_dies_with_its_children() {
     let room = tempfile::tempdir().unwrap();
-    let (agent, pid) = (room.path().join("fence_slow"), room.path().join("pid"));
+    let agent = room.path().join("fence_slow");
+    let pid = room.path().join("pid");
     write_script(&agent, &format!("#!/bin/sh\nsetsid sleep 600 &\necho $! >{}\nwait\n", pid.display()));
     let device = switch(&format!("#@ fence beta {}", agent.display()));
     let child = || fs::read_to_string(&pid).unwrap_or_default().trim().to_owned();
@@ -121,7 +122,8 @@ fn a_board_is_switched_by_fence_ipmilan_and_reset_by_stonith() {
     in_private_network_for(SLOW, || async {
         ip("link set lo up");
         let room = tempfile::tempdir().unwrap();
-        let (mut board, done) = (board(room.path()), || fs::read_to_string(room.path().join("done")).unwrap());
+        let mut board = board(room.path());
+        let done = || fs::read_to_string(room.path().join("done")).unwrap();
         until("its port", || fs::read_to_string("/proc/thread-self/net/udp").unwrap().contains(":026F")).await;
         let line = "#@ fence beta fence_ipmilan ip=127.0.0.1 username=ha auth=md5 method=cycle power_wait=0";
         let device = switch(&format!("{line} password=@{}/password", room.path().display()));

@@ -37,7 +37,8 @@ fn a_result_outlasts_a_new_password_and_not_a_new_plug() {
 
 #[tokio::test]
 async fn a_fence_for_a_misspelt_node_is_a_finding() {
-    let ((asker, _), (reporter, mut reports)) = (channel(1), unbounded_channel());
+    let (asker, _) = channel(1);
+    let (reporter, mut reports) = unbounded_channel();
     let _fences = FenceManager::start(
         &with("#@ fence btea fence_apc ip=192.0.2.9"),
         Path::new("/nonexistent"),

@@ -10,9 +10,9 @@ use tokio::net::{TcpListener, TcpSocket};
 const DEADLINE: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(60);
 
-async fn ask(at: SocketAddr, patience: Duration) -> Option<String> {
+async fn ask(at: SocketAddr, timeout: Duration) -> Option<String> {
     let question = ServiceHealthCheck::guessed(at, None);
-    let fault = fault(&question, at, DEADLINE, patience).await;
+    let fault = fault(&question, at, DEADLINE, timeout).await;
     let why = fault?.to_string().replace(&question.to_string(), "PAGE");
     // How many seconds have passed depends on the machine.
     let Some((before, after)) = why.split_once(" within ") else { return Some(why) };

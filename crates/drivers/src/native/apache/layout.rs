@@ -140,7 +140,8 @@ impl ApacheLayout {
                 owner.map_err(|error| LayoutError::Chown { path: path.clone(), error })?;
             }
         }
-        let (arguments, environment) = (self.arguments.clone(), self.environment.clone());
+        let arguments = self.arguments.clone();
+        let environment = self.environment.clone();
         Ok(ProgramCall { program: self.program.clone(), arguments, environment, deadline })
     }
 

@@ -54,8 +54,8 @@ impl MailMessage {
             encoded => encoded,
         };
         let recipients: Vec<&str> = to.iter().map(MailAddress::as_str).collect();
-        let (unique, host) =
-            (RandomState::new().hash_one(subject), from.as_str().rsplit('@').next().unwrap_or_default());
+        let unique = RandomState::new().hash_one(subject);
+        let host = from.as_str().rsplit('@').next().unwrap_or_default();
         let mut text = format!(
             "Date: {}\r\nFrom: {name} <{}>\r\nTo: {}\r\nSubject: {}\r\nMIME-Version: 1.0\r\n\
              Message-ID: <{unique:016x}.systole@{host}>\r\nAuto-Submitted: auto-generated\r\n\

@@ -40,7 +40,8 @@ pub async fn send(letter: &MailMessage, program: &Path, recipients: &[String]) -
 }
 
 async fn drain(mut pipe: Option<ChildStderr>) -> OutputCapture {
-    let (mut capture, mut bytes) = (OutputCapture::default(), [0; 1024]);
+    let mut capture = OutputCapture::default();
+    let mut bytes = [0; 1024];
     while let Some(pipe) = &mut pipe
         && let Ok(count @ 1..) = pipe.read(&mut bytes).await
     {

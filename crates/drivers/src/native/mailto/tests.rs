@@ -98,7 +98,8 @@ fn a_mail_names_the_group_as_its_owner_does_and_a_refusal_has_the_words_of_the_m
 fn a_group_that_is_tried_for_ever_fills_no_mailbox() {
     in_private_network(|| async {
         let stage = ScriptedAgents::new();
-        let (sendmail, sent) = (stage.path("sendmail"), stage.path("sent"));
+        let sendmail = stage.path("sendmail");
+        let sent = stage.path("sent");
         write_script(&sendmail, &format!("#!/bin/sh\ncat > /dev/null\necho >> {}\n", sent.display()));
         let group = vec![stage.agent("a", ""), mail("MailTo::root")];
         let mut bench = ExecutorFixture::new(vec![group], &around(&sendmail.display().to_string(), 25));

@@ -89,7 +89,8 @@ impl PendingAddresses {
         let begun = Instant::now();
         self.requests.retain(|request| !request.answer.is_closed());
         if self.requests.iter().any(|one| one.deadline <= begun || addresses.leases.admit(&one.specs).is_ok()) {
-            let (snapshot, mut placed) = (kernel::snapshot(), Vec::new());
+            let snapshot = kernel::snapshot();
+            let mut placed = Vec::new();
             for request in std::mem::take(&mut self.requests) {
                 // Checked again, because the snapshot has taken time.
                 match addresses.leases.admit(&request.specs) {

@@ -73,7 +73,8 @@ impl SourceRoutes {
     }
 
     fn put_back(&self, route: &SourceRoute) {
-        let (&SourceRoute { to, prefix, router, index, source, .. }, instead) = (route, other_source(route));
+        let &SourceRoute { to, prefix, router, index, source, .. } = route;
+        let instead = other_source(route);
         let to = if prefix == 0 { "default".to_owned() } else { format!("{to}/{prefix}") };
         let way =
             router.map_or(NextHop::Neighbour { index }, |router| NextHop::Router { index, router: router.into() });

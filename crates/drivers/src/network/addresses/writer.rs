@@ -45,7 +45,8 @@ impl AddressWriter {
     pub fn add(&mut self, places: &[InterfaceAddress], lifetime_s: Option<u32>) -> Result<(), NetworkError> {
         kernel::changed();
         let results = netlink(|netlink| Ok(netlink.add_addresses(places, lifetime_s.min(Some(self.longest_s)))))?;
-        let (mut added, mut present) = (Ok(()), Vec::new());
+        let mut added = Ok(());
+        let mut present = Vec::new();
         for (place, result) in places.iter().zip(results) {
             match result {
                 Ok(AddOutcome::New) => self.written(place.ip, lifetime_s.unwrap_or(FOREVER)),
@@ -125,7 +126,8 @@ impl AddressWriter {
             matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::PermissionDenied | ErrorKind::Unsupported);
         let helped = lasts && expire(from_ref(place), FOREVER).is_ok();
         if helped && !self.fixed.contains_key(&place.ip) {
-            let (address, interface) = (place.ip, kernel::interface_name(place.index));
+            let address = place.ip;
+            let interface = kernel::interface_name(place.index);
             let text = format!(
                 "The kernel rejects a lifetime for {address} on {interface} ({error}). The address is permanent \
                  instead, and will not expire if this daemon hangs or is killed"

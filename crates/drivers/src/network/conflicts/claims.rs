@@ -115,7 +115,7 @@ impl ConflictTracker {
     /// Returns the reported conflicts that persist.
     pub fn conflicts(&self, now: Instant) -> Vec<AddressConflict> {
         let ms = |since| systole_protocol::time::ms(now.duration_since(since));
-        let rival = |address, by, (first, last), unanswered| AddressConflict {
+        let conflicting = |address, by, (first, last), unanswered| AddressConflict {
             address,
             by,
             for_ms: ms(first),
@@ -123,11 +123,12 @@ impl ConflictTracker {
             unanswered,
         };
         let claims = self.claims.iter().filter(|(_, seen)| seen.reported);
-        let claims = claims.map(|((ip, mac), seen)| rival(Some(*ip), format_mac(*mac), (seen.first, seen.last), false));
+        let claims =
+            claims.map(|((ip, mac), seen)| conflicting(Some(*ip), format_mac(*mac), (seen.first, seen.last), false));
         let proxies = self.proxies.iter().filter_map(|mac| Some((*mac, self.suspects.get(*mac)?)));
-        let proxies = proxies.map(|(mac, seen)| rival(None, format_mac(mac), (seen.first, seen.last), false));
+        let proxies = proxies.map(|(mac, seen)| conflicting(None, format_mac(mac), (seen.first, seen.last), false));
         let hosts = self.unanswered.iter().filter(|(_, seen)| seen.reported);
-        let hosts = hosts.map(|(ip, seen)| rival(Some(*ip), seen.at.to_string(), (seen.first, seen.last), true));
+        let hosts = hosts.map(|(ip, seen)| conflicting(Some(*ip), seen.at.to_string(), (seen.first, seen.last), true));
         claims.chain(proxies).chain(hosts).collect()
     }
 }

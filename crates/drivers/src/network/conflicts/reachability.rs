@@ -28,7 +28,8 @@ struct ReachabilityCheck {
 
 /// Runs the checks periodically. Ping nodes given by name are skipped, because a DNS lookup may take seconds.
 pub async fn watch(addresses: Locked<HeldAddresses>, claims: Locked<ConflictTracker>, ping_nodes: Vec<String>) {
-    let (reporter, mut next) = (addresses.lock().reporter.clone(), 0);
+    let reporter = addresses.lock().reporter.clone();
+    let mut next = 0;
     while !ping_nodes.is_empty() {
         tokio::time::sleep(PERIOD.get()).await;
         let address = |host: &String| if host == GATEWAY { resolve::gateway().ok() } else { host.parse().ok() };
@@ -58,7 +59,8 @@ fn checks(addresses: &HeldAddresses, hosts: &[Ipv4Addr]) -> Vec<ReachabilityChec
     let snapshot = kernel::snapshot().unwrap_or_default();
     let own: Vec<_> = snapshot.addresses.iter().filter(|on| !addresses.held.contains_key(&on.ip)).collect();
     let check = |spec: &AddressSpec| {
-        let (held, index) = (v4(spec.ip)?, snapshot.find(spec).next()?.index);
+        let held = v4(spec.ip)?;
+        let index = snapshot.find(spec).next()?.index;
         own.iter().filter(|on| on.index == index && on.network_contains(spec.ip)).find_map(|on| {
             let is_near = |host: &Ipv4Addr| on.network_contains((*host).into()) && !snapshot.has_ip((*host).into());
             Some(ReachabilityCheck { host: hosts.iter().copied().find(is_near)?, held, own: v4(on.ip)? })

@@ -42,7 +42,7 @@ impl ConflictFixture {
         loop {
             match self.reports.recv().await.unwrap() {
                 TaskReport::Event(event) => return event,
-                TaskReport::Listed(_, rivals) => self.shown = found(rivals).by_kind().address_conflicts,
+                TaskReport::Listed(_, conflicts) => self.shown = found(conflicts).by_kind().address_conflicts,
                 other => panic!("{other:?}"),
             }
         }
@@ -50,8 +50,8 @@ impl ConflictFixture {
 
     async fn shows(&mut self, count: usize) {
         while self.shown.len() != count {
-            if let TaskReport::Listed(_, rivals) = self.reports.recv().await.unwrap() {
-                self.shown = found(rivals).by_kind().address_conflicts;
+            if let TaskReport::Listed(_, conflicts) = self.reports.recv().await.unwrap() {
+                self.shown = found(conflicts).by_kind().address_conflicts;
             }
         }
     }
@@ -97,7 +97,7 @@ fn a_claim_is_answered_at_once_told_and_shown_until_the_address_is_given_up() {
             assert_eq!(told, wanted);
         }
         bench.shows(2).await;
-        assert!(bench.shown.iter().all(|rival| rival.by == STRANGER), "{:?}", bench.shown);
+        assert!(bench.shown.iter().all(|conflicting| conflicting.by == STRANGER), "{:?}", bench.shown);
         bench.network.release(&bench.specs).unwrap();
         bench.shows(0).await;
     });
@@ -112,7 +112,7 @@ fn unrelated_and_local_announcements_are_ignored() {
         let _foreign = keep_claiming(stranger(), "10.9.0.51");
         // A second local interface on the same network.
         let _own = keep_claiming(Announcer::open("right").unwrap(), "10.9.0.50");
-        let _rival = keep_claiming(stranger(), "fd09::50");
+        let _conflicting = keep_claiming(stranger(), "fd09::50");
         // Only the last of the three is reported.
         assert!(matches!(bench.news().await, Event::AddressConflict { address, .. } if address == "fd09::50"));
         bench.shows(1).await;

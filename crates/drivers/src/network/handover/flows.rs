@@ -41,7 +41,8 @@ pub async fn to(ips: Vec<IpAddr>) -> Result<Vec<TcpFlow>, HandoverError> {
 /// Parses a row `sl local_address rem_address st ...`. Returns `None` unless it is a connection to one of `ips`.
 fn flow(line: &str, ips: &[IpAddr]) -> Option<TcpFlow> {
     let mut words = line.split_ascii_whitespace().skip(1);
-    let (here, client) = (parse_endpoint(words.next()?)?, parse_endpoint(words.next()?)?);
+    let here = parse_endpoint(words.next()?)?;
+    let client = parse_endpoint(words.next()?)?;
     let state = u8::from_str_radix(words.next()?, 16).ok()?;
     let ours = ips.contains(&here.ip()) && !NO_CONNECTION.contains(&state);
     ours.then_some(TcpFlow { client, here, finished: state == FIN_WAIT2 })

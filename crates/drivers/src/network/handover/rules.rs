@@ -89,7 +89,9 @@ fn listed(all: impl Iterator<Item = String>) -> String {
 pub fn recording(table: &str, sides: &[HandoverInterface]) -> String {
     let mut text = empty(table);
     for (at, side) in sides.iter().enumerate() {
-        let (device, ips, NftFamily { ip, kind, ours, .. }) = (&side.interface.name, side.ips(), family(side.is_v6()));
+        let device = &side.interface.name;
+        let ips = side.ips();
+        let NftFamily { ip, kind, ours, .. } = family(side.is_v6());
         let _ = write!(
             text,
             "add set netdev {table} {ours} {{ type {kind} . inet_service . {kind} . inet_service; \
@@ -112,7 +114,8 @@ pub fn forwarding(table: &str, sides: &[HandoverInterface], flows: &[TcpFlow]) -
     for (flows, NftFamily { ours, .. }) in [(four, V4), (six, V6)] {
         for flows in flows.chunks(ELEMENTS) {
             let one = |flow: &&TcpFlow| {
-                let (client, here) = (flow.client, flow.here);
+                let client = flow.client;
+                let here = flow.here;
                 format!("{} . {} . {} . {}", client.ip(), client.port(), here.ip(), here.port())
             };
             let _ = writeln!(text, "add element netdev {table} {ours} {{ {} }}", listed(flows.iter().map(one)));
@@ -120,8 +123,9 @@ pub fn forwarding(table: &str, sides: &[HandoverInterface], flows: &[TcpFlow]) -
     }
     for (at, side) in sides.iter().enumerate() {
         let Some(other) = side.other else { continue };
-        let (device, own, other) =
-            (&side.interface.name, format_mac(side.interface.mac.unwrap_or_default()), format_mac(other));
+        let device = &side.interface.name;
+        let own = format_mac(side.interface.mac.unwrap_or_default());
+        let other = format_mac(other);
         let NftFamily { ip, kind, tcp, ours, sends } = family(side.is_v6());
         let _ = write!(
             text,
@@ -145,7 +149,9 @@ pub fn answering(table: &str, sides: &[HandoverInterface]) -> String {
          add set netdev {table} taken {{ type ipv4_addr; size 65536; flags dynamic; }}\n"
     );
     for (at, side) in sides.iter().enumerate().filter(|(_, side)| !side.is_v6()) {
-        let (device, ips, own) = (&side.interface.name, side.ips(), format_mac(side.interface.mac.unwrap_or_default()));
+        let device = &side.interface.name;
+        let ips = side.ips();
+        let own = format_mac(side.interface.mac.unwrap_or_default());
         let lasting = listed(side.ips.iter().map(|ip| format!("{ip} timeout {}s", ANSWERS.as_secs())));
         let _ = write!(
             text,

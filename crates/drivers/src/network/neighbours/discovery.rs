@@ -129,7 +129,8 @@ impl NeighbourDiscovery {
         on: &Interface,
         snapshot: &NetworkSnapshot,
     ) -> Option<DiscoveredLan> {
-        let (is_service, now) = (|ip: &IpAddr| self.services.contains(ip), Instant::now());
+        let is_service = |ip: &IpAddr| self.services.contains(ip);
+        let now = Instant::now();
         let own = snapshot.own(on.index, is_service).min_by_key(|own| own.ip.is_ipv6())?;
         let same = before.filter(|lan| lan.asker.segment.interface == *on && lan.asker.source == Some(own.ip));
         let mut lan = same.or_else(|| {

@@ -44,7 +44,8 @@ struct HostCheck {
 /// Probes several times within `span`. A reply counts only at the end, once proxy ARP is ruled out.
 pub async fn examine(census: &Locked<NeighbourDiscovery>, addresses: &[IpAddr], span: Duration) -> HostCheckResult {
     let mut all = open(&mut census.lock(), addresses);
-    let (mut turns, begun) = (0, Instant::now());
+    let mut turns = 0;
+    let begun = Instant::now();
     while turns < TURNS {
         let withheld = all.iter_mut().map(HostCheck::ask).filter(|sent| *sent == ProbeSent::RateLimited).count();
         turns += u32::from(withheld == 0 || begun.elapsed() > REPEATED_FOR);

@@ -42,10 +42,13 @@ pub async fn run(
     pings_stopped: Arc<AtomicBool>,
     to_heart: UnboundedSender<ToHeart>,
 ) {
-    let (mut pulser, mut unanswered, mut has_neighbour) = (HostProbeSchedule::default(), 0, true);
+    let mut pulser = HostProbeSchedule::default();
+    let mut unanswered = 0;
+    let mut has_neighbour = true;
     let mut targets = open(&census.lock(), &links, &addresses);
     for sequence in (0..=u16::MAX).cycle() {
-        let (asked, arp) = (Instant::now(), pulser.wants_arp());
+        let asked = Instant::now();
+        let arp = pulser.wants_arp();
         let withheld = targets
             .iter_mut()
             .filter_map(|target| target.ask(pulser.wants_ping().then_some(sequence), arp).err())
@@ -73,7 +76,8 @@ pub async fn run(
         }
         unanswered = if answer.is_some() { 0 } else { unanswered + 1 };
         if unanswered == REOPEN {
-            (targets, unanswered) = (open(&census.lock(), &links, &addresses), 0);
+            targets = open(&census.lock(), &links, &addresses);
+            unanswered = 0;
         }
         sleep_until(asked + pulser.pause()).await;
     }

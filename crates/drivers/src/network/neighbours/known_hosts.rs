@@ -45,7 +45,9 @@ impl KnownHosts {
         let host = self.hosts.entry((digest(ip), ip)).or_insert(new);
         host.heard = now;
         if answer && host.open {
-            (host.open, host.missed, host.answered) = (false, 0, Some(now));
+            host.open = false;
+            host.missed = 0;
+            host.answered = Some(now);
         }
         while self.hosts.len() > KEPT {
             let router = self.router;
@@ -140,7 +142,8 @@ mod tests {
 
     #[test]
     fn only_who_has_answered_is_told_and_only_for_an_hour() {
-        let (mut known, now) = (KnownHosts::default(), Instant::now());
+        let mut known = KnownHosts::default();
+        let now = Instant::now();
         known.record_frame(host(7), false, now);
         known.record_frame(host(8), true, now);
         assert_eq!(told(&known, now), [], "an answer to somebody else");

@@ -28,7 +28,7 @@ async fn check_host(
     let addresses = addresses.iter().map(|ip| ip.parse().unwrap()).collect();
     neighbours.examine(NodeName::new("beta").unwrap(), addresses, SPAN);
     match said.recv().await.unwrap() {
-        ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { result: pulse, .. })) => pulse,
+        ToHeart::Input(Input::Reply(NetworkResponse::HostChecked { result: host_probe, .. })) => host_probe,
         other => panic!("{other:?}"),
     }
 }

@@ -60,7 +60,8 @@ fn networks_that_drop_questions_hide_nobody() {
         veth_pair();
         let _time = VirtualTime::start();
         let other = FarHost::with(&[]);
-        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        let probes = AddressProber::default();
+        let specs = [spec("10.9.0.50/24/left")];
         other.run("ip addr add 10.9.0.2/24 dev right");
         other.run(DROP_UNNAMED);
         assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
@@ -120,9 +121,11 @@ fn rate_limited_probe_still_sends_one_request_with_intent() {
     in_private_network(|| async {
         veth_pair();
         let _time = VirtualTime::start();
-        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        let probes = AddressProber::default();
+        let specs = [spec("10.9.0.50/24/left")];
         let mut netlink = systole_sys::netlink::Netlink::open().unwrap();
-        let (left, right) = (netlink.interface("left").unwrap(), netlink.interface("right").unwrap());
+        let left = netlink.interface("left").unwrap();
+        let right = netlink.interface("right").unwrap();
         let busy = || {
             while ARP_LIMITER.with_borrow_mut(|pace| pace.admit(left.index, 0, ProbePriority::Normal, tick::now())) {}
         };
@@ -166,7 +169,8 @@ fn concurrent_prober_wins_unless_the_address_is_local() {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         });
-        let (probes, specs) = (AddressProber::default(), [spec("10.9.0.50/24/left")]);
+        let probes = AddressProber::default();
+        let specs = [spec("10.9.0.50/24/left")];
         assert!(matches!(probes.probe(&specs, SPAN).await, AddressProbeResult::Held(_)));
         ip("addr add 10.9.0.50/24 dev left");
         assert_eq!(probes.probe(&specs, SPAN).await, AddressProbeResult::Silent);
@@ -226,8 +230,8 @@ fn proxy_arp_makes_the_probe_inconclusive() {
         let _time = VirtualTime::start();
         // The far end answers every request, as some routers and clouds do.
         let right = beyond();
-        let (ear, mouth) =
-            (NeighbourSocket::on(&right, false).unwrap(), systole_sys::announce::Announcer::on(&right).unwrap());
+        let ear = NeighbourSocket::on(&right, false).unwrap();
+        let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
         let proxy = tokio::spawn(async move {
             loop {
                 for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {
@@ -258,7 +262,8 @@ fn a_proxy_that_takes_its_time_is_found_out_and_a_host_with_one_of_the_decoys_is
             let mouth = systole_sys::announce::Announcer::on(&right).unwrap();
             // The far end answers for the service address and one decoy at once, and for the others later.
             let slow = tokio::spawn(async move {
-                let (start, ours) = (tokio::time::Instant::now(), "10.9.0.50".parse::<IpAddr>().unwrap());
+                let start = tokio::time::Instant::now();
+                let ours = "10.9.0.50".parse::<IpAddr>().unwrap();
                 let mut first = None;
                 loop {
                     for asked in ear.receive().unwrap().into_iter().filter_map(|heard| heard.wants) {

@@ -59,7 +59,8 @@ pub async fn each_second(
 impl AddressAudit {
     /// Checks an active group, and returns the reason if it has failed.
     fn check_held(&mut self, drift: &AddressDrift, ledger: &mut InterferenceCounts, now: Instant) -> Option<String> {
-        let (ips, fight) = (self.specs.iter().map(|spec| spec.ip), Interference::Repaired(self.group));
+        let ips = self.specs.iter().map(|spec| spec.ip);
+        let fight = Interference::Repaired(self.group);
         let missing = ips.clone().find(|ip| drift.missing.contains(ip));
         self.missing_in_a_row = if missing.is_some() { self.missing_in_a_row + 1 } else { 0 };
         // Addresses that disappear together, as in a network restart, count once.
@@ -120,7 +121,8 @@ mod tests {
     #[test]
     fn the_sixth_repair_in_ten_minutes_fails_a_group_however_many_addresses_it_has() {
         let specs: Vec<_> = (1..10).map(|n| spec(&format!("10.9.0.{n}"))).collect();
-        let (mut ledger, start) = (InterferenceCounts::default(), Instant::now());
+        let mut ledger = InterferenceCounts::default();
+        let start = Instant::now();
         specs.iter().for_each(|spec| ledger.repaired(spec.ip));
         let mut audit = AddressAudit { group: GroupId::of_key("web"), specs, missing_in_a_row: 0, refused: None };
         let mut minutes = vec![0, 6, 7, 8, 9, 10, 11, 12];

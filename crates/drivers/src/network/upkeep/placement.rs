@@ -67,7 +67,8 @@ impl InterfaceTracker {
 
 /// Reports a group's interfaces: those that have its addresses, or would get them.
 fn place(group: GroupId, specs: &[AddressSpec], snapshot: &NetworkSnapshot) -> TaskReport {
-    let (mut interfaces, mut lacks) = (Vec::new(), None);
+    let mut interfaces = Vec::new();
+    let mut lacks = None;
     for spec in specs {
         match snapshot.find(spec).next().map_or_else(|| snapshot.place(spec), |on| Ok(on.address())) {
             Ok(place) => {

@@ -45,7 +45,8 @@ pub async fn watch(addresses: Locked<HeldAddresses>) {
             )
         })
         .ok();
-    let (mut routes, mut reported) = (RouteMonitor::default(), Vec::new());
+    let mut routes = RouteMonitor::default();
+    let mut reported = Vec::new();
     loop {
         let lost = routes.check(&mut addresses.lock(), Instant::now());
         if lost != reported {
@@ -111,7 +112,8 @@ impl RouteMonitor {
 
     /// Puts the route to a subnet back, or says once why that fails. `ip` is the first of the held `ips` there.
     fn restore(&mut self, addresses: &mut HeldAddresses, subnet: Subnet, ip: Ipv4Addr, ips: &[Ipv4Addr], now: Instant) {
-        let (Subnet { index, first, prefix }, fight) = (subnet, Interference::Route(subnet));
+        let Subnet { index, first, prefix } = subnet;
+        let fight = Interference::Route(subnet);
         if addresses.ledger.count(fight, now) >= fight.limit().0 {
             return;
         }

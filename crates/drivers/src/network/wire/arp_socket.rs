@@ -49,7 +49,8 @@ impl ArpSocket {
         segment: AddressSegment,
         is_known: impl Fn(&IpAddr) -> bool,
     ) -> io::Result<ArpSocket> {
-        let (index, first) = (segment.interface.index, segment.first);
+        let index = segment.interface.index;
+        let first = segment.first;
         let socket = PacketSocket::new(NeighbourSocket::on(&segment.interface, first.is_ipv6())?);
         // A service address may be a /32 or /128, so prefer the interface's own subnet.
         let network = snapshot.addresses.iter().find(|on| on.index == index && on.network_contains(first));

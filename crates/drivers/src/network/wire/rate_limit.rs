@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn questions_leave_room_for_announcements() {
-        let (mut pace, now) = (ArpRateLimiter::default(), Instant::now());
+        let mut pace = ArpRateLimiter::default();
+        let now = Instant::now();
         let mut asked = |need| std::iter::from_fn(|| pace.admit(3, 4, need, now).then_some(())).count();
         assert_eq!(
             [ProbePriority::Low, ProbePriority::Normal, ProbePriority::Normal].map(&mut asked),

@@ -17,7 +17,8 @@ pub fn credentials(text: &[u8]) -> Option<String> {
 
 /// Finds the keys by field name. Each must occur once, to avoid guessing among several profiles.
 fn by_name<'a>(fields: impl Iterator<Item = (&'a str, &'a str)>) -> Option<String> {
-    let (mut access, mut secret) = (Vec::new(), Vec::new());
+    let mut access = Vec::new();
+    let mut secret = Vec::new();
     for (name, value) in fields {
         let name = name.to_ascii_lowercase().replace(|letter: char| !letter.is_ascii_alphabetic(), "");
         let ends_in = |endings: &[&str]| endings.iter().any(|ending| name.ends_with(ending));

@@ -28,7 +28,8 @@ impl Signer {
     /// `keys` is `ACCESS:SECRET`, and `now_s` counts from 1970.
     pub fn new(keys: &str, region: &str, now_s: u64) -> Signer {
         let (access_key, secret) = keys.split_once(':').unwrap_or_default();
-        let (date, seconds) = (date(now_s / 86_400), now_s % 86_400);
+        let date = date(now_s / 86_400);
+        let seconds = now_s % 86_400;
         let timestamp = format!("{date}T{:02}{:02}{:02}Z", seconds / 3600, seconds / 60 % 60, seconds % 60);
         let scope = format!("{date}/{region}/s3/aws4_request");
         let signing_key = scope.split('/').fold(format!("AWS4{secret}").into_bytes(), |key, part| hmac(&key, part));
@@ -67,7 +68,8 @@ fn hex(bytes: &[u8]) -> String {
 /// `YYYYMMDD` of that day since 1970.
 fn date(mut days: u64) -> String {
     let is_leap = |year: u64| year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    let (mut year, mut month) = (1970, 1);
+    let mut year = 1970;
+    let mut month = 1;
     loop {
         let length = match month {
             2 => 28 + u64::from(is_leap(year)),

@@ -19,7 +19,8 @@ fn side_in(dir: &Path, me: &str, groups: usize) -> (Arc<PeerExchange>, mpsc::Unb
     let names = ["alpha", "beta"].map(|name| NodeName::new(name).unwrap());
     let group = |n: usize| vec![address(&format!("IPaddr2::10.9.{}.{}/24/eth0:0", n / 200, n % 200 + 1))];
     let mut configuration = configuration((0..groups).map(group).collect());
-    (configuration.core.me, configuration.core.nodes) = (NodeName::new(me).unwrap(), names.to_vec());
+    configuration.core.me = NodeName::new(me).unwrap();
+    configuration.core.nodes = names.to_vec();
     let (to_heart, said) = mpsc::unbounded_channel();
     let begin = StartupMessage { configuration, ..crate::tests::begin(dir) };
     let history = EventHistory::open(&begin, to_heart.clone(), mpsc::unbounded_channel().0);
@@ -33,7 +34,8 @@ fn carry(
     other: &Arc<PeerExchange>,
     mut passes: impl FnMut(&MessageBody) -> bool + Send + 'static,
 ) {
-    let (from, other) = (NodeName::new(from).unwrap(), Arc::clone(other));
+    let from = NodeName::new(from).unwrap();
+    let other = Arc::clone(other);
     tokio::spawn(async move {
         while let Some(ToHeart::Lines { body, .. }) = said.recv().await {
             if passes(&body) {
@@ -45,7 +47,8 @@ fn carry(
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
-    let ((alpha, of_alpha), (beta, mut of_beta)) = (side("alpha", 1), side("beta", 1));
+    let (alpha, of_alpha) = side("alpha", 1);
+    let (beta, mut of_beta) = side("beta", 1);
     carry(of_alpha, "alpha", &beta, |_| true);
     let (reporter, mut reports) = mpsc::unbounded_channel();
     tokio::spawn(crate::checks::clocks::watch(Arc::clone(&alpha), reporter));
@@ -72,7 +75,8 @@ fn lines(told: Option<&Told>) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn lines_of_many_parts_come_over_a_lossy_network() {
-    let ((alpha, of_alpha), (beta, of_beta)) = (side("alpha", 500), side("beta", 501));
+    let (alpha, of_alpha) = side("alpha", 500);
+    let (beta, of_beta) = side("beta", 501);
     assert!(beta.parts.len() > 10, "{}", beta.parts.len());
     let mut count = 0;
     carry(of_alpha, "alpha", &beta, move |_| {
@@ -94,7 +98,8 @@ async fn lines_of_many_parts_come_over_a_lossy_network() {
 
 #[tokio::test(start_paused = true)]
 async fn silent_peer_is_reported_and_unsolicited_response_is_ignored() {
-    let ((alpha, of_alpha), (beta, _of_beta)) = (side("alpha", 1), side("beta", 1));
+    let (alpha, of_alpha) = side("alpha", 1);
+    let (beta, _of_beta) = side("beta", 1);
     carry(of_alpha, "alpha", &beta, |_| true);
     // A replayed response to an earlier request.
     let recorded = MessageBody::Lines { number: 7, part: 0, parts: 1, text: "[\"evil\"]".into() };
@@ -128,7 +133,8 @@ async fn responses_are_rate_limited() {
 async fn histories_come_with_what_was_heard_and_an_earlier_version_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let places = ["alpha", "beta"].map(|name| dir.path().join(name));
-    let ((alpha, of_alpha), (beta, of_beta)) = (side_in(&places[0], "alpha", 1), side_in(&places[1], "beta", 1));
+    let (alpha, of_alpha) = side_in(&places[0], "alpha", 1);
+    let (beta, of_beta) = side_in(&places[1], "beta", 1);
     let understands = Arc::new(std::sync::atomic::AtomicBool::new(true));
     let known = Arc::clone(&understands);
     carry(of_alpha, "alpha", &beta, move |body| {

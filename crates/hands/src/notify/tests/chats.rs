@@ -21,7 +21,8 @@ fn shown(service: WebhookFormat, call: &WebhookCall) -> Option<String> {
         }
         WebhookFormat::Mattermost => rendered(field("text", 4000).filter(|text| !text.contains("@all"))?),
         WebhookFormat::Teams => {
-            let (kind, card) = (&json["attachments"][0]["contentType"], &json["attachments"][0]["content"]);
+            let kind = &json["attachments"][0]["contentType"];
+            let card = &json["attachments"][0]["content"];
             let good = json["type"] == "message" && kind == "application/vnd.microsoft.card.adaptive";
             (good && card["type"] == "AdaptiveCard" && card.to_string().len() < 28_000).then_some(())?;
             let runs = card["body"].as_array()?.iter().map(|block| block["inlines"][0]["text"].as_str());
@@ -56,7 +57,8 @@ fn shown(service: WebhookFormat, call: &WebhookCall) -> Option<String> {
 
 /// Removes unescaped Markdown characters, as a renderer would.
 fn rendered(text: &str) -> String {
-    let (mut shown, mut chars) = (String::new(), text.chars());
+    let mut shown = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         shown.extend(if c == '\\' { chars.next() } else { Some(c).filter(|c| !"*_~`[]<>".contains(*c)) });
     }
@@ -65,11 +67,13 @@ fn rendered(text: &str) -> String {
 
 /// Builds a notification in which this many groups fail with long error messages.
 fn outage(groups: usize) -> Notification {
-    let (mut status, mut gather) = (samples::status(), EventBatcher::new(words("alpha")));
+    let mut status = samples::status();
+    let mut gather = EventBatcher::new(words("alpha"));
     fails(&mut status);
     let one = status.groups.remove(0);
     for number in 0..groups {
-        let (key, why) = (format!("Büro_{number}"), format!("{number} {}", AWKWARD.repeat(groups.min(50))));
+        let key = format!("Büro_{number}");
+        let why = format!("{number} {}", AWKWARD.repeat(groups.min(50)));
         gather.add(Instant::now(), 0, group(GroupChange::Failed, &why).into());
         status.groups.push(systole_core::status::GroupStatus { key, left_failed: Some(why), ..one.clone() });
     }
@@ -79,7 +83,8 @@ fn outage(groups: usize) -> Notification {
 
 #[tokio::test]
 async fn every_service_shows_a_notice_as_it_was_written_however_long_it_is() {
-    let (short, long) = (outage(1), outage(1000));
+    let short = outage(1);
+    let long = outage(1000);
     // The Linux limit for one environment variable.
     assert!(serde_json::to_string(&long).unwrap().len() < 128 * 1024);
     for (_, format) in WebhookFormat::ALL {

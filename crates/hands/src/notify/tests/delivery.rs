@@ -29,7 +29,8 @@ pub async fn server(
     let (sender, calls) = unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (mut stream, mut call) = (BufReader::new(stream), WebhookCall::default());
+            let mut stream = BufReader::new(stream);
+            let mut call = WebhookCall::default();
             while stream.read_line(&mut call.head).await.unwrap() > 2 {}
             let length = call.header("Content-Length").map_or(0, |length| length.parse().unwrap());
             (&mut stream).take(length).read_to_string(&mut call.body).await.unwrap();

@@ -27,7 +27,8 @@ async fn exhaust_rate_limit(node: &mut NotifyFixture) {
 
 #[tokio::test(start_paused = true)]
 async fn a_split_brain_is_told_whatever_was_told_of_its_group_by_either_node() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     exhaust_rate_limit(&mut alpha).await;
     pass(MINUTE, &mut alpha, &mut beta).await;
     // Only the node that yields sees the split brain. The peer reports a different event of the group.
@@ -76,7 +77,8 @@ async fn a_takeover_is_told_while_an_earlier_outage_is_not_yet_called_over() {
 
 #[tokio::test(start_paused = true)]
 async fn details_of_an_earlier_event_make_no_second_notice_of_an_outage() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     beta.told(silent("alpha", "eth0"));
     pass(MINUTE, &mut alpha, &mut beta).await;
     beta.told(Event::LinkUp { node: name("alpha"), link: LinkName("eth0".into()) });

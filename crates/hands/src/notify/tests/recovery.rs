@@ -6,10 +6,12 @@ use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
 
 #[tokio::test(start_paused = true)]
 async fn loss_and_return_of_the_witness_are_sent_once_each() {
-    let (mut alpha, mut beta) = (node("alpha"), node("beta"));
+    let mut alpha = node("alpha");
+    let mut beta = node("beta");
     let rule = |rule| Event::Rule { rule, why: "the witness pi".into() };
     let health = |result| {
-        let (subject, reason) = ("the witness pi".into(), Some("it does not answer".into()));
+        let subject = "the witness pi".into();
+        let reason = Some("it does not answer".into());
         Event::Safeguard {
             check: SafeguardCheck { safeguard: Safeguard::Quorum, subject, result, reason, age_ms: None },
         }

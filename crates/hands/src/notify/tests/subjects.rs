@@ -45,7 +45,8 @@ async fn a_dead_node_whose_address_answers_is_urgent() {
 #[tokio::test(start_paused = true)]
 async fn a_trouble_that_is_over_is_not_the_subject() {
     let deaf = |deaf| Event::PeerDeaf { node: name("beta"), deaf };
-    let (left, back) = (Event::PeerLeft { node: name("beta") }, NodeState::Active);
+    let left = Event::PeerLeft { node: name("beta") };
+    let back = NodeState::Active;
     for (events, title) in [
         (vec![deaf(true), deaf(false)], "beta receives heartbeats from alpha again"),
         (vec![deaf(true), deaf(false), deaf(true)], "beta does not receive heartbeats from alpha"),

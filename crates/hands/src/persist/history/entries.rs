@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn hundreds_of_groups_leave_the_cause_and_the_exception_in_sight() {
         let events = (0..500).flat_map(|n| [(n, "starts", n), (n, if n == 7 { "fails" } else { "runs" }, n)]);
-        let (all, most) = ("g0 (and g1, g2 and 497 more) starts", "g0 (and g1, g2 and 496 more) runs");
+        let all = "g0 (and g1, g2 and 497 more) starts";
+        let most = "g0 (and g1, g2 and 496 more) runs";
         assert_eq!(after_a_death(events.chain([(600, "runs", 7)])), ["a is dead", all, most, "g7 fails", "g7 runs"]);
     }
 

@@ -18,7 +18,8 @@ fn beat(life: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
 
 fn said(life: u64, number: u64, body: MessageBody) -> Message {
     let from = NodeName::new("alpha").unwrap();
-    let (generation, sequence) = (Some(Generation(life)), Some(Sequence(number)));
+    let generation = Some(Generation(life));
+    let sequence = Some(Sequence(number));
     Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body }
 }
 

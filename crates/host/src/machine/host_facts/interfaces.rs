@@ -48,7 +48,8 @@ fn leads_out(interface: &Path) -> bool {
     if interface.join("device").exists() {
         return true;
     }
-    let (beneath, is_bridge) = (beneath(interface), interface.join("bridge").exists());
+    let beneath = beneath(interface);
+    let is_bridge = interface.join("bridge").exists();
     if beneath.is_empty() {
         // A container's end of a veth pair, or a tunnel.
         let carrier = fs::read_to_string(interface.join("carrier")).unwrap_or_default();

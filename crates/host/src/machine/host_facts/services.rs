@@ -26,7 +26,8 @@ pub fn catalogue(configuration: &Path, written: &str) -> ResourceCatalogue {
         let name = name(&provider);
         scripts(&provider).into_keys().map(move |agent| (name.clone(), agent))
     });
-    let (resource_d, lsb) = (scripts(&configuration.join("resource.d")), scripts(Path::new("/etc/init.d")));
+    let resource_d = scripts(&configuration.join("resource.d"));
+    let lsb = scripts(Path::new("/etc/init.d"));
     let shipped = shipped().map(|directory| scripts(&directory)).unwrap_or_default();
     let reporting = resource_d.values().chain(shipped.values()).filter(|path| has_protocol_2(path)).cloned().collect();
     let copies = resource_d.values().chain(shipped.values()).filter(|path| is_replica_script(path)).cloned().collect();
@@ -158,7 +159,8 @@ fn aliases<'a>(directories: impl IntoIterator<Item = &'a Path>) -> BTreeMap<Stri
     let mut found = BTreeMap::new();
     for path in directories.into_iter().flat_map(|d| entries(d).collect::<Vec<_>>()) {
         let Ok(target) = path.read_link() else { continue };
-        let (alias, own) = (name(&path), name(&target));
+        let alias = name(&path);
+        let own = name(&target);
         if alias != own && path.extension() == target.extension() {
             found.entry(alias).or_insert(own);
         }
@@ -180,7 +182,8 @@ mod tests {
     #[test]
     fn links_say_what_is_started() {
         let root = tempfile::tempdir().unwrap();
-        let (rc, wants) = (root.path().join("rc2.d"), root.path().join("multi-user.target.wants"));
+        let rc = root.path().join("rc2.d");
+        let wants = root.path().join("multi-user.target.wants");
         fs::create_dir(&rc).unwrap();
         fs::create_dir(&wants).unwrap();
         for link in ["S02apache2", "K01postfix", "README", "S99"] {
@@ -194,7 +197,8 @@ mod tests {
 
     #[test]
     fn masked_units_are_not_there() {
-        let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let first = tempfile::tempdir().unwrap();
+        let second = tempfile::tempdir().unwrap();
         symlink("/dev/null", first.path().join("masked.service")).unwrap();
         for unit in ["masked.service", "apache2.service", "readme.txt"] {
             fs::write(second.path().join(unit), "").unwrap();

@@ -41,7 +41,8 @@ fn what_is_written_is_read_and_one_damaged_line_makes_all_of_it_unknown() {
 
 #[test]
 fn a_new_keepalive_keeps_the_lateness_and_earlier_readers_skip_its_line() {
-    let (slow, fast) = (Duration::from_secs(2), Duration::from_millis(200));
+    let slow = Duration::from_secs(2);
+    let fast = Duration::from_millis(200);
     let mut book = DailyGaps::new();
     add(&mut book, &beta(), 20_000, seen(2030, 600));
     let file = keepalive_line(slow) + &text(&book);

@@ -101,7 +101,8 @@ fn everything_damaged_at_once_is_a_new_node_by_the_clock() {
 
 #[test]
 fn a_clock_set_back_ten_years_does_not_set_the_generation_back() {
-    let (now, then) = (1_795_368_773, 1_795_368_773 - 10 * 365 * 86_400);
+    let now = 1_795_368_773;
+    let then = 1_795_368_773 - 10 * 365 * 86_400;
     let dir = tempfile::tempdir().unwrap();
     let mut last = start(dir.path(), now).0;
     for lost in [None, Some(GENERATION), Some(LIFE), None] {

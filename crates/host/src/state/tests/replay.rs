@@ -13,7 +13,8 @@ fn takes(identity: &NodeIdentity, life: u64, number: u64) -> bool {
     settings.links.push(LinkName("eth0".into()));
     let mut core = Cluster::new(settings, identity.clone(), Moment::default());
     let body = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: false, beat: None };
-    let (generation, sequence) = (Some(Generation(life)), Some(Sequence(number)));
+    let generation = Some(Generation(life));
+    let sequence = Some(Sequence(number));
     let message = Message { from: node("beta"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
     core.handle(Moment::default(), Input::Received { link: LinkName("eth0".into()), message });
     std::iter::from_fn(|| Some(core.poll()).filter(|output| !matches!(output, Output::SleepUntil(_))))

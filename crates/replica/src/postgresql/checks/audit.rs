@@ -261,14 +261,16 @@ fn configuration_differences(
 ) -> Result<Vec<PgFinding>> {
     let mut findings = Vec::new();
     for (name, weakest) in [("wal_level", "replica"), ("archive_mode", "off"), ("ssl", "off")] {
-        let (local, primary) = (local.setting(name)?, primary.setting(name)?);
+        let local = local.setting(name)?;
+        let primary = primary.setting(name)?;
         if local == weakest && primary != weakest {
             findings.push(PgFinding::Differs { name, local, primary });
         }
     }
     // A role that an earlier release created lacks this privilege until setup runs again.
     if primary.value("has_table_privilege('pg_hba_file_rules', 'SELECT')")? {
-        let (theirs, ours) = (access::rules(primary)?, access::rules(local)?);
+        let theirs = access::rules(primary)?;
+        let ours = access::rules(local)?;
         let rejection = access::extra_rejection(&theirs, &ours);
         findings.extend(rejection.map(PgFinding::ExtraRejection));
         let missing = access::missing_rule(&theirs, &ours, &request.peer_hosts);

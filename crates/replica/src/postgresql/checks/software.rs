@@ -90,7 +90,8 @@ fn first_affected_database(cluster: &PgCluster, local: &SqlSession, primary: &Sq
     let path: LibraryPath = local.row(
         "SELECT setting AS libdir, current_setting('dynamic_library_path') AS search FROM pg_config WHERE name = 'PKGLIBDIR'",
     )?;
-    let (ours, theirs) = (collation_versions(cluster, local)?, collation_versions(cluster, primary)?);
+    let ours = collation_versions(cluster, local)?;
+    let theirs = collation_versions(cluster, primary)?;
     let examine = |database: String| -> Result<Option<PgFinding>> {
         let session = match SqlSession::in_database(cluster, &database, PROMPT) {
             Err(Error::Server { code: SqlState::INTERNAL_ERROR | SqlState::INVALID_PARAMETER_VALUE, message }) => {

@@ -22,7 +22,8 @@ pub struct WalComparison {
 
 /// Hashes the WAL segment that contains `end`, up to there, once for each timeline that has it, oldest first.
 pub fn digests(session: &SqlSession, wal: &Wal, end: Lsn) -> Result<Vec<String>> {
-    let (suffix, length) = (wal.segment_suffix(end.previous()), end.previous().0 % wal.segment_size + 1);
+    let suffix = wal.segment_suffix(end.previous());
+    let length = end.previous().0 % wal.segment_size + 1;
     session.value(&format!(
         "array_remove(ARRAY(SELECT encode(sha256(pg_read_binary_file('pg_wal/' || name, 0, {length}, true)), 'hex')
          FROM pg_ls_dir('pg_wal', true, false) name WHERE name ~ '^.{{8}}{suffix}(.partial)?$' ORDER BY name COLLATE \"C\"), NULL)"
@@ -69,7 +70,8 @@ impl WalComparison {
     }
 
     fn count_commits(&self, cluster: &PgCluster, wal: &Wal) -> Result<u64> {
-        let (mut commits, mut start) = (0, self.common);
+        let mut commits = 0;
+        let mut start = self.common;
         for (timeline, end) in self.history.0.iter().filter(|(_, end)| *end > self.common) {
             let range = [format!("--timeline={timeline}"), format!("--start={start}"), format!("--end={end}")];
             let dump = cluster.program("pg_waldump").arg("--path").arg(&wal.directory).args(range);

@@ -109,7 +109,8 @@ impl SimWorld {
     }
 
     fn store_challenge(&mut self, node: usize, step: ChallengeStep) -> ChallengeResult {
-        let (ailments, challenges) = (&self.witness.faults, &mut self.witness.folder.challenges);
+        let ailments = &self.witness.faults;
+        let challenges = &mut self.witness.folder.challenges;
         if ailments.full > 0 {
             return ChallengeResult::Error(SimStoreError::Full.to_string());
         }
@@ -152,12 +153,14 @@ impl SimWorld {
         create: Option<NewStoreEntry>,
     ) -> Result<(StoreHead, EntryOrigin), SimStoreError> {
         let witness = &mut self.witness;
-        let (folder, agreeable) = (&mut witness.folder, witness.faults.agreeable > 0);
+        let folder = &mut witness.folder;
+        let agreeable = witness.faults.agreeable > 0;
         if witness.faults.full > 0 {
             return Err(SimStoreError::Full);
         }
         if witness.faults.shared > 0 {
-            (folder.newest.number, folder.maker) = (folder.newest.number + 1, None);
+            folder.newest.number = folder.newest.number + 1;
+            folder.maker = None;
             witness.misled = true;
         }
         match create {
@@ -166,7 +169,8 @@ impl SimWorld {
             None if agreeable => return Err(SimStoreError::NotAtomic),
             Some(NewStoreEntry { number, out }) if number + u64::from(agreeable) > folder.newest.number => {
                 witness.misled |= number == folder.newest.number;
-                (folder.newest.number, folder.maker) = (number, Some((node, out)));
+                folder.newest.number = number;
+                folder.maker = Some((node, out));
                 return Ok((folder.newest, EntryOrigin::AsAsked));
             }
             _ => {}

@@ -13,13 +13,16 @@ pub(crate) fn end_yield(resource: &mut SimResource) -> JobOutcome {
         // The group may have other services, which fail to stop.
         return end_stop(resource);
     }
-    (resource.holds, resource.withheld, resource.found) = (false, false, GroupCondition::Stopped);
+    resource.holds = false;
+    resource.withheld = false;
+    resource.found = GroupCondition::Stopped;
     JobOutcome::Done
 }
 
 /// Completes a start for which only the address was missing.
 pub(crate) fn end_take(resource: &mut SimResource) -> JobOutcome {
-    (resource.found, resource.lied) = (GroupCondition::Running, false);
+    resource.found = GroupCondition::Running;
+    resource.lied = false;
     JobOutcome::Done
 }
 
@@ -27,12 +30,14 @@ pub(crate) fn end_take(resource: &mut SimResource) -> JobOutcome {
 pub(crate) fn end_warm(resource: &mut SimResource, bound: bool) -> JobOutcome {
     let manners = resource.faults;
     if bound && !resource.holds && manners.hangs == 0 {
-        (resource.warm, resource.down) = (false, None);
+        resource.warm = false;
+        resource.down = None;
         return JobOutcome::Failed { why: "apache2: cannot assign requested address".into() };
     }
     if manners.start_fails == 0 && manners.hangs == 0 {
         resource.lied = manners.start_lies > 0;
-        (resource.warm, resource.down) = (!resource.lied, None);
+        resource.warm = !resource.lied;
+        resource.down = None;
         return JobOutcome::Done;
     }
     match end_cool(resource) {
@@ -48,6 +53,7 @@ pub(crate) fn end_cool(resource: &mut SimResource) -> JobOutcome {
     if resource.faults.stop_fails > 0 || resource.faults.hangs > 0 {
         return JobOutcome::Stuck { why: "apache2: failed to stop".into() };
     }
-    (resource.warm, resource.down) = (false, None);
+    resource.warm = false;
+    resource.down = None;
     JobOutcome::Done
 }

@@ -29,7 +29,8 @@ impl SimWorld {
         if matches!(change, GroupChange::Acquired | GroupChange::Refused) {
             return;
         }
-        let (taken_own, other) = (self.nodes[index].own_time(self.now), 1 - index.min(1));
+        let taken_own = self.nodes[index].own_time(self.now);
+        let other = 1 - index.min(1);
         let watch = &mut self.oracle.watches[index];
         watch.sleepers.remove(&group);
         if *cause == Some(GroupCause::Start(StartCause::PeerSilent))
@@ -71,7 +72,8 @@ impl SimWorld {
             let gone = !self.nodes[sleeper.node].runs();
             let dead = if gone { crate::run::nanos(self.plan.timing().deadtime()) } else { 0 };
             if awake.is_some_and(|since| own - since > ANNOUNCED_NS + dead) {
-                let (name, other) = (&self.nodes[index].name, &self.nodes[sleeper.node].name);
+                let name = &self.nodes[index].name;
+                let other = &self.nodes[sleeper.node].name;
                 let what = format!("{name} does not announce group {group} after the stalled node {other} released it");
                 self.oracle.violate(Invariant::L5, self.now, what);
             }

@@ -90,7 +90,8 @@ impl SimWorld {
 
     /// Can the two nodes compare their connectivity undisturbed over another link, and could `other` run the group?
     fn can_compare_connectivity(&self, index: usize, other: usize, group: usize) -> bool {
-        let (holder, taker) = (&self.nodes[index], &self.nodes[other]);
+        let holder = &self.nodes[index];
+        let taker = &self.nodes[other];
         let settings = &taker.settings.groups[group];
         let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
         let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|at| self.now - at < timeout);

@@ -17,7 +17,8 @@ impl SimWorld {
     pub(crate) fn check_reach(&mut self, index: usize, group: GroupId, other: usize) {
         self.ping_moves += 1;
         let settings = &self.nodes[index].settings;
-        let (dead, deadping) = (nanos(settings.timing.deadtime()), nanos(settings.deadping));
+        let dead = nanos(settings.timing.deadtime());
+        let deadping = nanos(settings.deadping);
         // A node cannot know that it was frozen until it receives a message sent after the freeze.
         let said = self.oracle.last_heard_said(index, other);
         if self.nodes[index].thawed_at.is_some_and(|at| said.is_none_or(|said| at >= said)) {
@@ -37,7 +38,8 @@ impl SimWorld {
         let has =
             |host: usize| answered(other, host).is_some_and(|at| since(other, at.max(woke)) <= deadping + 2 * dead);
         if !(0..self.hosts.len()).any(|host| lacks(host) && has(host)) {
-            let (name, other) = (&self.nodes[index].name, &self.nodes[other].name);
+            let name = &self.nodes[index].name;
+            let other = &self.nodes[other].name;
             let what = format!("{name} hands {group} over, but reaches every ping node that {other} reaches");
             self.oracle.violate(Invariant::W2, self.now, what);
         }

@@ -83,7 +83,9 @@ impl SimWorld {
         let unstopped = self.oracle.watches[to].unstopped.entry(from).or_default();
         if life > unstopped.life {
             unstopped.begun = unstopped.life == Generation::default();
-            (unstopped.life, unstopped.believed, unstopped.above) = (life, false, newest);
+            unstopped.life = life;
+            unstopped.believed = false;
+            unstopped.above = newest;
         }
         let answer = beat.acks.iter().find(|hears| hears.node == self.nodes[to].name);
         if answer.is_some_and(|hears| (hears.generation, hears.sequence) > unstopped.above) {
@@ -102,9 +104,12 @@ impl SimWorld {
 
     /// Records that a node has accepted a new incarnation of a peer.
     pub(crate) fn note_incarnation(&mut self, of: &NodeName, by: usize) {
-        let (newest, of) = (self.oracle.newest[by], self.nodes.iter().position(|node| node.name == *of));
+        let newest = self.oracle.newest[by];
+        let of = self.nodes.iter().position(|node| node.name == *of);
         if let Some(unstopped) = of.and_then(|of| self.oracle.watches[by].unstopped.get_mut(&of)) {
-            (unstopped.begun, unstopped.believed, unstopped.above) = (true, true, newest);
+            unstopped.begun = true;
+            unstopped.believed = true;
+            unstopped.above = newest;
         }
     }
 

@@ -50,7 +50,8 @@ impl ServiceChecks {
     }
 
     fn inspect(&mut self, world: &SimWorld, standby: usize, group: usize) -> bool {
-        let (evidence, subject) = (self.standbys.entry(standby).or_default(), format!("group {group}"));
+        let evidence = self.standbys.entry(standby).or_default();
+        let subject = format!("group {group}");
         let cannot_start = world.nodes[standby].resources[group].faults.start_fails > 0;
         evidence.record(StandbyFault::CannotStart, &subject, cannot_start.then_some("its preflight check fails"));
         evidence.record(StandbyFault::Stray, &subject, is_stray(world, standby, group).then_some("it runs here too"));

@@ -10,7 +10,8 @@ fn dead_service_reported_healthy_for_too_long_is_found() {
     assert!(world.nodes[0].resources[0].down.is_none(), "hands has seen it, and it was started again");
     // This failure is not reported to the core.
     let resource = &mut world.nodes[0].resources[0];
-    (resource.found, resource.down) = (GroupCondition::Partial, Some(7));
+    resource.found = GroupCondition::Partial;
+    resource.down = Some(7);
     world.run(20 * SECOND).unwrap();
     assert_eq!(world.run(5 * SECOND).unwrap_err().invariant, Invariant::L14);
     // Repeat this for the warm service of the standby, which a failover relies on.

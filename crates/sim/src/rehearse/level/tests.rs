@@ -84,7 +84,8 @@ fn compare(seed: u64) -> Result<Option<(u8, bool)>, String> {
         Err(why) => return Err(format!("seed {seed}: {why}{files}")),
     };
     let safeguards = files.read().safeguards();
-    let (rule, found) = (level(&safeguards, &SafeguardEvidence::default()).unwrap(), rehearsed(&stage, seed));
+    let rule = level(&safeguards, &SafeguardEvidence::default()).unwrap();
+    let found = rehearsed(&stage, seed);
     let differ = |what: String| Err(format!("seed {seed}: {what}\nrule: {rule:?}\nrehearsal: {found:?}{files}"));
     if let Some(uncounted) = files.uncounted {
         return if rule.number() <= found.number { Ok(None) } else { differ(format!("too high with {uncounted:?}")) };

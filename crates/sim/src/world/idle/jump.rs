@@ -99,7 +99,8 @@ impl SimWorld {
             last: now.newest_beat,
         };
         let sequences: Vec<SequenceRange> = cores().filter(|_| !buffers).map(range).collect();
-        let (keepalive, observed) = (self.keepalive_ns(), self.now - baseline.at);
+        let keepalive = self.keepalive_ns();
+        let observed = self.now - baseline.at;
         let shift = |keepalives: u64| Shift { span: keepalives * keepalive, observed, sequences: &sequences };
         let reached = cores().fold(longest, |longest, (before, now)| {
             furthest(longest, |keepalives| self.stays_idle(before, now, shift(keepalives)))
@@ -134,7 +135,8 @@ impl SimWorld {
     /// The snapshot of a core with everything periodic shifted. `just_happened`: past periodic events move to the very end.
     fn advanced(&self, before: &CoreState, now: &CoreState, shift: Shift<'_>, just_happened: bool) -> CoreSnapshot {
         let clock = self.nodes[now.node].clock;
-        let (from, to) = (clock.shows(self.now).0, clock.shows(self.now + shift.span).0);
+        let from = clock.shows(self.now).0;
+        let to = clock.shows(self.now + shift.span).0;
         let earliest = if just_happened { to } else { 0 };
         let mut snapshot = now.snapshot.clone();
         for (number, old) in snapshot.state.numbers.iter_mut().zip(&before.snapshot.state.numbers) {
@@ -169,7 +171,8 @@ fn furthest(longest: u64, mut succeeds: impl FnMut(u64) -> bool) -> u64 {
     if longest == 0 || succeeds(longest) {
         return longest;
     }
-    let (mut good, mut bad) = (0, longest);
+    let mut good = 0;
+    let mut bad = longest;
     while bad - good > 2 {
         // Most timers are short, so the search halves the ratio of its bounds, not their distance.
         let next = (good.max(1) * bad).isqrt().clamp(good + 1, bad - 1);

@@ -71,7 +71,8 @@ impl SimWorld {
 
     /// Moves everything periodic outside the cores. The clock has not jumped yet.
     pub(super) fn shift_pending(&mut self, shift: Shift<'_>, since: u64) {
-        let (now, target) = (self.now, self.now + shift.span);
+        let now = self.now;
+        let target = self.now + shift.span;
         for (at, mut happening) in self.queue.take_all() {
             let at = match self.treatment(&happening, since) {
                 Treatment::Limits => at,

@@ -35,10 +35,12 @@ fn messages_of_a_kernel_are_read() {
         valid_s: None,
     };
     assert_eq!(decode(&bytes(OWN)), Some(own.clone()));
-    let (ip, label) = ([10, 9, 0, 50].into(), Some("left:0".into()));
+    let ip = [10, 9, 0, 50].into();
+    let label = Some("left:0".into());
     let service = AssignedAddress { ip, label, secondary: true, valid_s: Some(60), ..own.clone() };
     assert_eq!(decode(&bytes(SERVICE)), Some(service));
-    let (ip, prefix) = ("fd09::50".parse().unwrap(), 64);
+    let ip = "fd09::50".parse().unwrap();
+    let prefix = 64;
     let six = AssignedAddress { ip, prefix, label: None, broadcast: None, routeless: true, valid_s: Some(60), ..own };
     assert_eq!(decode(&bytes(SIX)), Some(six));
 }
@@ -95,7 +97,8 @@ proptest! {
         lifetime_s: Option<u32>,
     ) {
         let only_v4 = ip.is_ipv4();
-        let (label, broadcast) = (label.filter(|_| only_v4), broadcast.filter(|_| only_v4));
+        let label = label.filter(|_| only_v4);
+        let broadcast = broadcast.filter(|_| only_v4);
         let address = InterfaceAddress { index, ip, prefix, label, broadcast };
         let read = decode(&encode::add(&address, lifetime_s).bytes).unwrap();
         prop_assert_eq!(read.valid_s, lifetime_s.filter(|s| *s != FOREVER));

@@ -90,7 +90,8 @@ impl Product for Pacemaker {
     }
 
     fn lost_power(&mut self) {
-        (self.pacemaker, self.corosync) = (None, None);
+        self.pacemaker = None;
+        self.corosync = None;
     }
 
     fn words(&self, _node: &LabNode) -> String {
@@ -145,7 +146,8 @@ fn resources(setup: &PairSetup) -> String {
     let mut members = String::new();
     for (number, address) in setup.addresses().enumerate() {
         let id = format!("address{number}");
-        let (ip, prefix) = (address.to_string(), PairSetup::prefix(address).to_string());
+        let ip = address.to_string();
+        let prefix = PairSetup::prefix(address).to_string();
         let attributes = [("ip", ip.as_str()), ("cidr_netmask", &prefix), ("nic", "eth0")];
         members.push_str(&primitive(
             &id,

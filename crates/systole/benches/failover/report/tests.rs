@@ -45,7 +45,8 @@ fn what_ran_beside_others_is_marked_and_each_kind_has_its_own_load() {
     let directory = tempfile::tempdir().unwrap();
     let mut results = results(&directory, &[0.020]);
     let mut record = results.records[0].clone();
-    (record.case.scenario, record.load) = ("silent".into(), 1.5);
+    record.case.scenario = "silent".into();
+    record.load = 1.5;
     results.add(record).unwrap();
     let text = tables(&results);
     assert!(text.contains("| switch port drops all traffic, then recovers \u{2225} |"), "{text}");

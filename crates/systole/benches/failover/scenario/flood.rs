@@ -12,19 +12,23 @@ const A_SECOND: u64 = 10_000;
 /// Measures an idle node during the flood. Each packet is a real heartbeat with one bit flipped, so it needs the full
 /// check.
 pub fn flood(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -> Result<Measurements> {
-    let (stranger, from) = (room.pair.lab.rogue_host("192.168.1.66/24")?, Instant::now());
+    let stranger = room.pair.lab.rogue_host("192.168.1.66/24")?;
+    let from = Instant::now();
     room.pair.idle(Duration::from_secs(1))?;
     let mut bytes = stranger.received(from).pop().context("no heartbeat was captured")?.bytes;
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    let (ended, logged, begun) = (AtomicBool::new(false), logged(room, owner), Instant::now());
+    let ended = AtomicBool::new(false);
+    let logged = logged(room, owner);
+    let begun = Instant::now();
     let (values, sent) = std::thread::scope(|scope| {
         let sender = scope.spawn(|| send(&stranger, &bytes, &ended));
         let values = idle::idle(room, owner, form);
         ended.store(true, Ordering::SeqCst);
         (values, sender.join())
     });
-    let (mut values, seconds) = (values?, begun.elapsed().as_secs_f64());
+    let mut values = values?;
+    let seconds = begun.elapsed().as_secs_f64();
     values.insert("bad_frames_per_s".into(), sent.ok().context("the sender thread panicked")?? as f64 / seconds);
     values.insert("log_bytes_per_min".into(), self::logged(room, owner).saturating_sub(logged) as f64 / seconds * 60.0);
     Ok(values)
@@ -32,7 +36,8 @@ pub fn flood(room: &mut ProductPair, owner: PairSide, form: ObservationLength) -
 
 /// Sends packets until `ended` is set, and returns their number.
 fn send(stranger: &RogueHost, bytes: &[u8], ended: &AtomicBool) -> Result<u64> {
-    let (begun, mut sent) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut sent = 0;
     while !ended.load(Ordering::SeqCst) {
         let due = begun.elapsed().as_millis() as u64 * A_SECOND / 1000;
         (sent..due).try_for_each(|_| stranger.broadcast(bytes))?;

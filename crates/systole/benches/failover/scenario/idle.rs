@@ -40,7 +40,8 @@ pub fn idle(room: &mut ProductPair, owner: PairSide, form: ObservationLength) ->
 /// Frames and bytes that the machine has sent on Ethernet.
 fn sent(room: &mut ProductPair, who: PairSide) -> Result<[u64; 2]> {
     let directory = "/sys/class/net/eth0/statistics";
-    let (packets, bytes) = (format!("{directory}/tx_packets"), format!("{directory}/tx_bytes"));
+    let packets = format!("{directory}/tx_packets");
+    let bytes = format!("{directory}/tx_bytes");
     let out = room.pair.at_mut(who).node.run(&["cat", &packets, &bytes])?.ok("cat /sys/class/net")?.out;
     let mut numbers = out.lines().map(|line| line.trim().parse().context("invalid interface counter"));
     let mut next = || numbers.next().context("missing interface counter")?;

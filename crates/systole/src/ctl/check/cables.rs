@@ -40,7 +40,9 @@ impl SerialPortState {
             Ok(signals) => (signals, None),
             Err(fault) => (None, Some(fault.to_string())),
         };
-        let (dcd, dsr, cts) = (signals.map(|s| s.dcd), signals.map(|s| s.dsr), signals.map(|s| s.cts));
+        let dcd = signals.map(|s| s.dcd);
+        let dsr = signals.map(|s| s.dsr);
+        let cts = signals.map(|s| s.cts);
         SerialPortState { tty, dcd, dsr, cts, fault, others: Vec::new() }
     }
 

@@ -71,7 +71,9 @@ pub fn main() -> ExitCode {
 
 /// Parses the options into an action and warnings about ignored options.
 fn read(words: &[String]) -> anyhow::Result<(HeartbeatAction, Vec<&'static str>)> {
-    let (mut act, mut foreground, mut remarks) = (None, false, Vec::new());
+    let mut act = None;
+    let mut foreground = false;
+    let mut remarks = Vec::new();
     for word in words {
         let letters = word.strip_prefix('-').filter(|letters| !letters.is_empty() && !letters.starts_with('-'));
         for letter in letters.with_context(|| format!("unknown option {word}"))?.chars() {
@@ -189,7 +191,8 @@ mod tests {
 
     #[test]
     fn the_table_names_every_default() {
-        let (plain, wiki) = (defaults(false), defaults(true));
+        let plain = defaults(false);
+        let wiki = defaults(true);
         assert!(plain.contains("keepalive                1000ms    "), "{plain}");
         assert!(wiki.contains("||deadtime||30000ms||"), "{wiki}");
     }

@@ -71,7 +71,8 @@ fn code(nodes: &[NodeDiff<'_>]) -> u8 {
 }
 
 fn page(compared: &ConfigComparison, nodes: &[NodeDiff<'_>]) -> String {
-    let (me, mut text) = (&compared.me, String::new());
+    let me = &compared.me;
+    let mut text = String::new();
     for NodeDiff { name, lines } in nodes {
         let _ = match lines {
             Err(why) => writeln!(text, "{name}: cannot compare: {}", clean(why, 1000)),
@@ -123,7 +124,8 @@ mod tests {
             (0, "beta: same configuration as alpha\n")
         );
         let other = compared(lines(&["ha.cf: deadtime 15", "haresources: 1: alpha a", "ha.cf: ping \u{1b}[2J"]));
-        let (found, text) = (differences(&other), page(&other, &differences(&other)));
+        let found = differences(&other);
+        let text = page(&other, &differences(&other));
         assert_eq!(code(&found), 1);
         assert!(text.contains("\n  - ha.cf: deadtime 10\n  + ha.cf: deadtime 15\n  + ha.cf: ping "), "{text}");
         assert!(!text.contains("haresources") && !text.contains('\u{1b}'), "{text}");

@@ -67,10 +67,12 @@ fn page(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
     let differs =
         |story| matches!(story, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
     let clocks_differ = stories.values().any(differs);
-    let (mut text, mut day) = (String::new(), String::new());
+    let mut text = String::new();
+    let mut day = String::new();
     for MergedEvent { node, entry, sure, .. } in lines {
         let time = LocalTimestamp::at(entry.at_ms);
-        let (today, clock) = (time.date(), time.tenth());
+        let today = time.date();
+        let clock = time.tenth();
         if day != today {
             let _ = writeln!(text, "{today}");
             day = today;
@@ -93,7 +95,8 @@ pub fn remarks(stories: &NodeHistories) -> impl Iterator<Item = String> {
     stories.iter().filter_map(|(node, story)| match story {
         NodeHistory::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
         NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
-            let (by, way) = (ahead_ms.unsigned_abs() / 1000, if *ahead_ms > 0 { "ahead of" } else { "behind" });
+            let by = ahead_ms.unsigned_abs() / 1000;
+            let way = if *ahead_ms > 0 { "ahead of" } else { "behind" };
             Some(format!("the clock of {node} is {by} s {way} ours"))
         }
         NodeHistory::Received { .. } => None,

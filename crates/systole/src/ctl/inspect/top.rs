@@ -40,9 +40,11 @@ pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
         return ExitCode::from(exit::REFUSED);
     }
     let _screen = Screen::enter();
-    let (mut drawn, mut first) = (0_u32, 0_usize);
+    let mut drawn = 0_u32;
+    let mut first = 0_usize;
     loop {
-        let (text, next) = (status_text(paths), Instant::now() + Duration::from_secs(arguments.every.into()));
+        let text = status_text(paths);
+        let next = Instant::now() + Duration::from_secs(arguments.every.into());
         let mut room = draw(&text, &mut first);
         drawn = drawn.saturating_add(1);
         if arguments.count.is_some_and(|count| drawn >= count) {
@@ -72,7 +74,8 @@ fn status_text(paths: &Paths) -> String {
 fn draw(text: &str, first: &mut usize) -> usize {
     let (columns, rows) = terminal::size().unwrap_or(DEFAULT_SIZE);
     let text = terminal::wrap(text, columns);
-    let (others, room) = (text.lines().count().saturating_sub(1), rows.saturating_sub(2).max(1));
+    let others = text.lines().count().saturating_sub(1);
+    let room = rows.saturating_sub(2).max(1);
     *first = others.saturating_sub(room).min(*first);
     let mut out = String::from("\x1b[H");
     for line in text.lines().take(1).chain(text.lines().skip(1 + *first).take(room)) {

@@ -44,7 +44,9 @@ pub fn of_restart(paths: &Paths) -> anyhow::Result<RestartChanges> {
 
 /// Compares two versions of haresources. `before` is `None` if the running version is unknown.
 fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> RestartChanges {
-    let (mut said, mut interrupts, known) = (Vec::new(), Vec::new(), before.is_some());
+    let mut said = Vec::new();
+    let mut interrupts = Vec::new();
+    let known = before.is_some();
     let before = before.unwrap_or_default();
     let (labels, old_labels) = (systole_config::labels(after), systole_config::labels(before));
     for group in after {

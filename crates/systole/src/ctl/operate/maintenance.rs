@@ -62,7 +62,8 @@ pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
 }
 
 fn act(ask: ClusterRequest, paths: &Paths) -> ExitCode {
-    let (client, begins) = (ControlClient::of(paths).within(WITHIN), matches!(ask, ClusterRequest::Maintain { .. }));
+    let client = ControlClient::of(paths).within(WITHIN);
+    let begins = matches!(ask, ClusterRequest::Maintain { .. });
     match client.request(ask) {
         Ok(said) => println!("{said}"),
         failed => return report(failed),
@@ -85,7 +86,8 @@ fn describe(status: &ClusterStatus) -> String {
 fn read_span(text: &str) -> anyhow::Result<Duration> {
     let bad = |what: &str| anyhow::anyhow!("{what}; write a duration as 90m, 1h30m or 3600 (seconds)");
     let words: String = text.to_lowercase().chars().filter(|c| !c.is_whitespace()).collect();
-    let (mut rest, mut sum) = (words.as_str(), 0.0);
+    let mut rest = words.as_str();
+    let mut sum = 0.0;
     while !rest.is_empty() {
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, behind) = rest.split_at(end);

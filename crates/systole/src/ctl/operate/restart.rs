@@ -74,7 +74,8 @@ impl RestartPaths {
             return Ok(RestartPaths { next: now.clone(), now });
         }
         let next = directories::of_next(now.clone());
-        let (reads, real) = (next.config(), |path: &Path| std::fs::canonicalize(path).ok());
+        let reads = next.config();
+        let real = |path: &Path| std::fs::canonicalize(path).ok();
         if real(&reads) == real(&now.config()) {
             return Ok(RestartPaths { now, next });
         }

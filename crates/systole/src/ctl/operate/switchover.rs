@@ -119,8 +119,8 @@ pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
 }
 
 fn act(ask: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
-    let (client, hurried) =
-        (ControlClient::of(paths), matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss));
+    let client = ControlClient::of(paths);
+    let hurried = matches!(ask, ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss);
     let (asking, answered) = mpsc::channel::<()>();
     let explain = move || {
         while answered.recv_timeout(EXPLAIN_AFTER) == Err(RecvTimeoutError::Timeout) {
@@ -142,7 +142,8 @@ fn act(ask: ClusterRequest, wait: TimeoutArgs, paths: &Paths) -> ExitCode {
 /// Explains the delay of groups that this node wants to start and that run nowhere.
 fn delay(status: &ClusterStatus, hurried: bool) -> Option<String> {
     let wanted: Vec<_> = status.groups.iter().filter(|g| g.here == ClaimState::Want && g.owners.is_empty()).collect();
-    let (first, name) = (wanted.first()?, several(wanted.iter().map(|group| group.label())));
+    let first = wanted.first()?;
+    let name = several(wanted.iter().map(|group| group.label()));
     let Some(wait) = &first.waits else { return Some(format!("{name} is waiting to start: {}", first.why)) };
     let shortcut = if hurried { None } else { health::shortcut(wait).map(|how| format!("; {how}")) };
     Some(format!("{name} is waiting to start: {}{}", health::waiting(wait, wall_ms()), shortcut.unwrap_or_default()))

@@ -61,7 +61,8 @@ fn list(stage: &RehearsalCluster, format: RehearsalFormat) -> String {
         let _ = writeln!(text, "  {:<width$}  {}", clean(&incident.name, 200), clean(&incident.what, 400));
     }
     for group in (0..stage.plan().groups().len()).filter(|group| stage.keys_of(*group).nth(1).is_some()) {
-        let (key, more) = (&stage.plan().groups()[group].key, stage.keys_of(group).count() - 1);
+        let key = &stage.plan().groups()[group].key;
+        let more = stage.keys_of(group).count() - 1;
         let _ =
             writeln!(text, "{} stands for {more} similar groups; you can name any of them instead.", clean(key, 200));
     }
@@ -167,7 +168,8 @@ fn moves(now: &RehearsalCluster, then: &RehearsalCluster) -> Vec<String> {
         GroupLocation::Nowhere | GroupLocation::Doubled(_) => None,
     };
     let keys = |stage: &RehearsalCluster| stage.representatives().map(|(key, _)| key.to_owned()).collect::<Vec<_>>();
-    let (old, new) = (keys(now), keys(then));
+    let old = keys(now);
+    let new = keys(then);
     let added = new.iter().filter(|key| !old.contains(key));
     let line = |key: &String| {
         let label = now.label_of(key).or_else(|| then.label_of(key)).unwrap_or(key);
@@ -221,7 +223,8 @@ fn differences(
     for name in names.filter(|name| !alike(name)) {
         if found.iter().all(|(known, ..)| known != name) {
             let none = || "not applicable".to_owned();
-            let (was, will) = (told(now, name).unwrap_or_else(none), told(then, name).unwrap_or_else(none));
+            let was = told(now, name).unwrap_or_else(none);
+            let will = told(then, name).unwrap_or_else(none);
             found.push((name.to_owned(), was, will));
         }
     }

@@ -36,7 +36,8 @@ impl ProgressLine {
 
     /// Begins a phase, and returns a callback that takes the number of finished steps and the total.
     pub(super) fn counted(&self, name: &'static str) -> impl Fn(usize, usize) {
-        let (phase, updated) = (self.phase(name), Cell::new(None::<Instant>));
+        let phase = self.phase(name);
+        let updated = Cell::new(None::<Instant>);
         move |done, all| {
             if updated.get().is_none_or(|at| at.elapsed() >= UPDATE_EVERY) {
                 updated.set(Some(Instant::now()));

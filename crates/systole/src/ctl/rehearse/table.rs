@@ -52,7 +52,8 @@ fn legend(Rehearsal { stage, rows, .. }: &Rehearsal) -> String {
             || (0..plan.count()).any(|node| plan.name(node).as_str() == word)
             || plan.groups().iter().any(|group| group.key == word)
     };
-    let (mut kinds, mut text) = (BTreeSet::new(), String::from("What the faults mean\n"));
+    let mut kinds = BTreeSet::new();
+    let mut text = String::from("What the faults mean\n");
     for IncidentResult { incident, .. } in rows {
         if kinds.insert(incident.name.split(' ').filter(|word| !is_argument(word)).collect::<Vec<_>>()) {
             let _ = writeln!(text, "  {}: {}", clean(&incident.name, 200), clean(&incident.what, 400));

@@ -124,7 +124,8 @@ fn chosen<'c>(configuration: &'c Configuration, name: &str) -> Result<(&'c NodeN
 impl FenceTestRun<'_> {
     /// Queries a device and returns whether it works, or `None` if it does not control this node.
     fn query(&self, switch: &FenceDriver) -> Option<bool> {
-        let (node, begun) = (&self.node, Instant::now());
+        let node = &self.node;
+        let begun = Instant::now();
         let power = self.runtime.block_on(switch.power_state());
         let took = span(ms(begun.elapsed()));
         let is_foreign = matches!(power, Ok(PowerState::Foreign));
@@ -164,11 +165,14 @@ impl FenceTestRun<'_> {
             let interrupted = signals.iter_mut().any(|signal| signal.poll_recv(&mut context).is_ready());
             if interrupted { Err(anyhow!("interrupted")) } else { Ok(()) }
         };
-        let (mut failed, mut was_heard) = (0, false);
+        let mut failed = 0;
+        let mut was_heard = false;
         for switch in all {
             // The test watches the heartbeats stop, so the node must first boot after the previous device's test.
             if was_heard {
-                let (node, begun, limit) = (&self.node, Instant::now(), span(ms(BOOTS_WITHIN)));
+                let node = &self.node;
+                let begun = Instant::now();
+                let limit = span(ms(BOOTS_WITHIN));
                 print_result(switch, Ok(format!("waiting up to {limit} for {node} to boot; Ctrl-C ends the test")));
                 while begun.elapsed() < BOOTS_WITHIN && self.still_beats() == Some(false) {
                     go_on()?;
@@ -183,9 +187,11 @@ impl FenceTestRun<'_> {
     }
 
     fn switch(&self, switch: &FenceDriver, heard: bool) -> bool {
-        let (node, begun) = (&self.node, Instant::now());
+        let node = &self.node;
+        let begun = Instant::now();
         let off = self.runtime.block_on(switch.off());
-        let (took, rest) = (span(ms(begun.elapsed())), Instant::now() + POWER_CYCLE_DELAY);
+        let took = span(ms(begun.elapsed()));
+        let rest = Instant::now() + POWER_CYCLE_DELAY;
         let result = match off.map(|()| heard.then(|| self.still_beats()).flatten()) {
             Err(error) => FenceTestResult::Failed(error.to_string()),
             Ok(Some(true)) => FenceTestResult::Failed(format!(

@@ -82,7 +82,8 @@ pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
 }
 
 fn create(text: &str, paths: &Paths) -> Result<String> {
-    let (directory, path) = (paths.config(), paths.config().join(FILE));
+    let directory = paths.config();
+    let path = paths.config().join(FILE);
     if path.symlink_metadata().is_ok() {
         let path = path.display();
         return Err(anyhow!(

@@ -161,12 +161,14 @@ fn race_in(folder: &systole_config::StoreLocation, configuration: &Configuration
 }
 
 fn call(place: &WitnessEndpoint, configuration: &Configuration, keys: KeyRing) -> Result<Duration> {
-    let (caller, me) = (place.open(&ResolverFallback::Getent)?, &configuration.core.me);
+    let caller = place.open(&ResolverFallback::Getent)?;
+    let me = &configuration.core.me;
     let mut session = WireSession::new(keys, me, std::slice::from_ref(&place.name), new_session_id());
     let beat = systole_core::WitnessVoter::test_heartbeat(me, configuration.core.timing.deadtime());
     let stamp = MessageStamp { sent_at_s: (wait::wall_ms() / 1000).max(1), load: String::new(), ttl: 1 };
     for _ in 0..TRIES {
-        let (written, begun) = (session.write(&beat, &stamp, None, false)?, Instant::now());
+        let written = session.write(&beat, &stamp, None, false)?;
+        let begun = Instant::now();
         caller.send(&written.datagram).map_err(|error| anyhow!("cannot send to {}: {error}", caller.peer()))?;
         wait::poll(&mut [PollFd::new(&caller, PollFlags::IN)], Some(TRY))?;
         if !place.answers(&caller, &mut session).is_empty() {

@@ -26,7 +26,9 @@ pub struct StatusStyle {
 
 /// Renders the verdict, the problems and all sections except the fence devices.
 pub fn page(seen: &StatusReport, troubles: &[StatusProblem], style: StatusStyle) -> String {
-    let (status, age_ms, colour) = (&*seen.status, seen.age_ms, style.colour);
+    let status = &*seen.status;
+    let age_ms = seen.age_ms;
+    let colour = style.colour;
     let mut out = String::new();
     let age =
         if age_ms < FRESH_MS { "(updated just now)".to_owned() } else { format!("(updated {} ago)", span(age_ms)) };
@@ -184,18 +186,18 @@ pub fn describe_timeout(verdict: TimeoutReason) -> &'static str {
 }
 
 /// Describes the host probe of a peer.
-fn describe_host_probe(pulse: HostProbeStatus, verbose: bool) -> String {
-    let by = match pulse.answers {
+fn describe_host_probe(host_probe: HostProbeStatus, verbose: bool) -> String {
+    let by = match host_probe.answers {
         Some(HostProbeProtocol::Icmp) => "ICMP",
         Some(HostProbeProtocol::Arp) => "ARP (ping gets no answer)",
         None => return "no host probe: the node answers neither ping nor ARP on a shared network".to_owned(),
     };
-    let gap = if verbose && pulse.worst_gap_ms > 0 {
-        format!("; worst gap this week {}", exact(pulse.worst_gap_ms))
+    let gap = if verbose && host_probe.worst_gap_ms > 0 {
+        format!("; worst gap this week {}", exact(host_probe.worst_gap_ms))
     } else {
         String::new()
     };
-    match pulse.verdict_ms {
+    match host_probe.verdict_ms {
         Some(ms) => format!(
             "host probe by {by}: declared dead after {} without a reply, if a neighbour still answers{gap}",
             exact(ms)
@@ -219,11 +221,11 @@ fn failure_detection(out: &mut String, node: &NodeStatus, StatusStyle { colour, 
             write!(said, ", {} stalls of this node (longest {})", silence.own_stalls, exact(silence.worst_stall_ms));
     }
     let _ = writeln!(out, "    {}", paint(&said, DIM, colour));
-    if let Some(pulse) = silence.host_probe {
+    if let Some(host_probe) = silence.host_probe {
         let _ = writeln!(
             out,
             "    {}",
-            paint(&format!("{}: {}", node.name, describe_host_probe(pulse, verbose)), DIM, colour)
+            paint(&format!("{}: {}", node.name, describe_host_probe(host_probe, verbose)), DIM, colour)
         );
     }
     if let Some(advice) = deadtime_advice(node) {
@@ -254,9 +256,9 @@ fn links(node: &NodeStatus) -> Vec<Vec<TableCell>> {
     node.links.iter().map(row).collect()
 }
 
-fn voter_row(voice: &VoterStatus) -> Vec<TableCell> {
-    let kind = plain(if voice.witness { "witness" } else { "node" }, if voice.trouble.is_some() { RED } else { "" });
-    vec![plain(&voice.name, BOLD), kind, plain(&quorum::describe_vote(voice), "")]
+fn voter_row(voter: &VoterStatus) -> Vec<TableCell> {
+    let kind = plain(if voter.witness { "witness" } else { "node" }, if voter.trouble.is_some() { RED } else { "" });
+    vec![plain(&voter.name, BOLD), kind, plain(&quorum::describe_vote(voter), "")]
 }
 
 fn safeguard(check: &SafeguardCheck, status: &ClusterStatus) -> Vec<TableCell> {

@@ -42,7 +42,8 @@ pub fn groups(
     let mut rows: Vec<GroupRow<'_>> = Vec::new();
     for group in &status.groups {
         let unready = is_unready_standby(group, findings);
-        let (cells, mut notes) = (cells(group, status, unready), String::new());
+        let cells = cells(group, status, unready);
+        let mut notes = String::new();
         if !group.why.is_empty() && !unready {
             // The reason for starting a running group, such as a dead peer, may no longer apply.
             let is_past = group.here == ClaimState::Running && group.left_failed.is_none();

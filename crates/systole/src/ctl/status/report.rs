@@ -103,7 +103,8 @@ impl StatusReport {
 
     /// Returns the JSON form. Keys may be added, but never changed or removed.
     pub fn object<'a>(&'a self, troubles: &'a [StatusProblem], level: Option<&'a LevelDetail>) -> StatusJson<'a> {
-        let (exit, found) = (worst(troubles), self.found.by_kind());
+        let exit = worst(troubles);
+        let found = self.found.by_kind();
         StatusJson {
             verdict: health::json_verdict(exit),
             exit,

@@ -112,7 +112,8 @@ fn each_fault_has_its_exit_status() {
             "blocked there",
             |s| {
                 s.groups[0].owners = vec![NodeName::new("beta").unwrap()];
-                (s.groups[0].blocked_on, s.groups[0].here) = (s.groups[0].owners.clone(), ClaimState::Idle);
+                s.groups[0].blocked_on = s.groups[0].owners.clone();
+                s.groups[0].here = ClaimState::Idle;
             },
             2,
             "a stop failed on beta, so no other node may start it",
@@ -155,7 +156,8 @@ fn each_fault_has_its_exit_status() {
 fn follows(status: &mut ClusterStatus, lead: LeaderState, owner: Option<&str>) {
     let group = &mut status.groups[0];
     group.owners = owner.map(|owner| NodeName::new(owner).unwrap()).into_iter().collect();
-    (group.here, group.fitness) = (ClaimState::Idle, Fitness::Unable);
+    group.here = ClaimState::Idle;
+    group.fitness = Fitness::Unable;
     group.follows = Some(FollowStatus { lead, said: "PAGE answers 503".into() });
 }
 
@@ -170,7 +172,8 @@ fn a_node_that_does_not_lead_is_well_while_another_one_does() {
 
 /// Makes an unknown machine answer for the group's address while no reachable node runs the group.
 fn answers(status: &mut ClusterStatus, serves: Option<bool>) {
-    let (address, by) = ("192.168.1.236".into(), "02:00:00:00:00:01".into());
+    let address = "192.168.1.236".into();
+    let by = "02:00:00:00:00:01".into();
     status.groups[0].owners.clear();
     status.groups[0].elsewhere = Some(UnknownLocation::Answers { address, by, serves });
 }
@@ -352,7 +355,8 @@ fn json_holds_verdict_age_and_the_whole_picture() {
 #[test]
 fn key_protection_appears_in_text_and_json() {
     let key = |index, method| KeyName { index, method };
-    let (sha1, crc) = (key(2, AuthMethod::Sha1), key(1, AuthMethod::Crc));
+    let sha1 = key(2, AuthMethod::Sha1);
+    let crc = key(1, AuthMethod::Crc);
     for (signs, accepted, line, open) in [
         (&sha1, vec![], "    heartbeats are signed with sha1 (key 2)\n", false),
         (&crc, vec![], "  ! crc (key 1) provides no authentication: any host on this network", true),
@@ -370,9 +374,9 @@ fn key_protection_appears_in_text_and_json() {
 
 #[test]
 fn the_lists_of_a_released_daemon_become_findings_and_are_spelled_again_as_they_were() {
-    let rival = |address: Option<&str>, unanswered| json!({ "address": address, "by": "X", "for_ms": 65_000, "last_ms": 500, "unanswered": unanswered });
+    let conflicting = |address: Option<&str>, unanswered| json!({ "address": address, "by": "X", "for_ms": 65_000, "last_ms": 500, "unanswered": unanswered });
     let lists = json!({
-        "rivals": [rival(Some("192.0.2.7"), false), rival(Some("192.0.2.7"), true), rival(None, false)],
+        "rivals": [conflicting(Some("192.0.2.7"), false), conflicting(Some("192.0.2.7"), true), conflicting(None, false)],
         "fixed": [{ "address": "192.0.2.7", "interface": "eth0", "why": "no" }],
         "routes": [{ "route": "default via 192.0.2.1", "address": null, "why": null }],
         "findings": [{ "about": "the disk", "text": "the disk is full" }],

@@ -125,7 +125,8 @@ fn same(one: &str, other: &str) -> bool {
 #[cfg(test)]
 #[test]
 fn a_token_is_read_however_its_file_was_saved() -> std::io::Result<()> {
-    let (file, token) = (tempfile::NamedTempFile::new()?, "0123456789abcdef");
+    let file = tempfile::NamedTempFile::new()?;
+    let token = "0123456789abcdef";
     let text = format!("\u{feff}{token}\r\n");
     for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
         std::fs::write(&file, bytes)?;

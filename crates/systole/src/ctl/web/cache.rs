@@ -44,7 +44,9 @@ impl ViewCache {
     ) -> Bytes {
         let view = match seen {
             Ok(seen) => {
-                let (paths, places, copy) = (paths.clone(), places.to_vec(), seen.clone());
+                let paths = paths.clone();
+                let places = places.to_vec();
+                let copy = seen.clone();
                 let state = snapshot::without_ages(&snapshot::object(&seen));
                 self.stories.renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default()).await;
                 self.others.renew(Value::Null, move || node_links::find(&places, &copy)).await;
@@ -71,12 +73,14 @@ impl<T: Default + Send + 'static> BackgroundValue<T> {
     async fn renew(&mut self, state: Value, fetch: impl FnOnce() -> T + Send + 'static) {
         let due = |(at, then): &(Instant, Value)| at.elapsed() >= if *then == state { LATEST } else { SOONEST };
         if self.fetching.is_none() && self.asked.as_ref().is_none_or(due) {
-            (self.asked, self.fetching) = (Some((Instant::now(), state)), Some(spawn_blocking(fetch)));
+            self.asked = Some((Instant::now(), state));
+            self.fetching = Some(spawn_blocking(fetch));
         }
         if let Some(fetching) = &mut self.fetching
             && let Ok(fetched) = timeout(GRACE, fetching).await
         {
-            (self.value, self.fetching) = (fetched.unwrap_or_default(), None);
+            self.value = fetched.unwrap_or_default();
+            self.fetching = None;
         }
     }
 }

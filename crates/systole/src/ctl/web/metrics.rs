@@ -39,12 +39,13 @@ pub fn text(seen: &StatusReport) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
     let end = seen.status.maintenance.iter().map(|maintenance| (vec![], (now + seconds(maintenance.left_ms)).round()));
     page.gauge("systole_maintenance_end_timestamp_seconds", "The time when maintenance ends and failover resumes", end);
-    let address = |rival: &AddressConflict| Some((rival.address?.to_string(), u8::from(!rival.unanswered)));
-    let rivals: Vec<(String, u8)> = seen.found.by_kind().address_conflicts.iter().filter_map(address).collect();
+    let address =
+        |conflicting: &AddressConflict| Some((conflicting.address?.to_string(), u8::from(!conflicting.unanswered)));
+    let conflicts: Vec<(String, u8)> = seen.found.by_kind().address_conflicts.iter().filter_map(address).collect();
     page.gauge(
         "systole_address_rival",
         "1 for each service address on this node that another machine also answers for",
-        rivals.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
+        conflicts.iter().map(|(address, there)| (vec![("address", address.as_str())], *there)),
     );
     findings(&mut page, seen);
     fences(&mut page, seen);
@@ -152,7 +153,7 @@ fn peers(page: &mut MetricsWriter, seen: &StatusReport) {
         "The longest gap between heartbeats of the running peer in the last seven days",
         peers().filter_map(|(labels, node)| Some((labels, seconds(node.silence.as_ref()?.worst_gap_ms)))),
     );
-    let counts = seen.status.quorum.iter().map(|voices| (Vec::new(), u8::from(voices.rule == QuorumRule::Majority)));
+    let counts = seen.status.quorum.iter().map(|quorum| (Vec::new(), u8::from(quorum.rule == QuorumRule::Majority)));
     page.gauge(
         "systole_third_voice_counts",
         "1 while the quorum is active; absent without a witness or third node",

@@ -60,7 +60,8 @@ impl Body for ResponseBody {
 
 /// Handles one request.
 pub async fn answer<B>(server: &Arc<WebServer>, request: &Request<B>) -> HttpResponse {
-    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+    let path = request.uri().path();
+    let query = request.uri().query().unwrap_or_default();
     match server.access.judge(request.uri(), request.headers()) {
         AccessDecision::Welcome => {}
         AccessDecision::Remember(cookie) => {
@@ -131,7 +132,8 @@ fn owner(seen: &StatusReport, query: &str) -> (StatusCode, String) {
 
 /// Decodes percent escapes. Invalid escapes are left unchanged.
 fn unescaped(text: &str) -> String {
-    let (mut out, mut rest) = (Vec::new(), text.as_bytes());
+    let mut out = Vec::new();
+    let mut rest = text.as_bytes();
     while let Some((byte, after)) = rest.split_first() {
         let hex = after
             .get(..2)
@@ -154,7 +156,8 @@ fn unescaped(text: &str) -> String {
 /// Streams the whole status whenever it changes.
 fn events(server: &WebServer) -> HttpResponse {
     let (sender, receiver) = mpsc::channel(1);
-    let (mut pictures, turns) = (server.pictures(), Arc::clone(&server.turns));
+    let mut pictures = server.pictures();
+    let turns = Arc::clone(&server.turns);
     tokio::spawn(async move {
         loop {
             let news = tokio::time::timeout(KEEP_ALIVE, pictures.changed()).await;

@@ -100,7 +100,8 @@ fn listen(place: SocketAddr, anywhere: bool) -> io::Result<TcpListener> {
 
 /// Serves these sockets and polls the daemon until the future is dropped.
 pub async fn serve_on(listeners: Vec<TcpListener>, server: WebServer) {
-    let (server, places) = (Arc::new(server), Arc::new(Semaphore::new(CONNECTIONS)));
+    let server = Arc::new(server);
+    let places = Arc::new(Semaphore::new(CONNECTIONS));
     let mut all = JoinSet::new();
     for listener in listeners {
         all.spawn(accept(listener, Arc::clone(&server), Arc::clone(&places)));
@@ -139,7 +140,8 @@ async fn serve(stream: TcpStream, server: Arc<WebServer>) {
 impl WebServer {
     /// Creates the shared state of a server that listens on `places`.
     pub fn new(access: AccessPolicy, paths: Paths, places: &[SocketAddr]) -> WebServer {
-        let (questions, pictures) = (Semaphore::new(DAEMON_REQUESTS), watch::Sender::new("".into()));
+        let questions = Semaphore::new(DAEMON_REQUESTS);
+        let pictures = watch::Sender::new("".into());
         WebServer {
             access,
             paths,
@@ -185,7 +187,8 @@ impl WebServer {
     /// Polls the daemon once for all event streams, and only while one is open. Changing ages alone do not trigger an
     /// update.
     async fn watch(self: Arc<Self>) {
-        let (mut known, mut said) = (Value::Null, tokio::time::Instant::now());
+        let mut known = Value::Null;
+        let mut said = tokio::time::Instant::now();
         loop {
             if self.pictures.receiver_count() == 0 {
                 // The next stream must not start with a stale snapshot.
@@ -200,7 +203,8 @@ impl WebServer {
                 };
                 let lasting = snapshot::without_ages(&picture);
                 if lasting != known || said.elapsed() >= MAX_SNAPSHOT_INTERVAL {
-                    (known, said) = (lasting, tokio::time::Instant::now());
+                    known = lasting;
+                    said = tokio::time::Instant::now();
                     self.pictures.send_replace(picture.to_string().into());
                 }
             }

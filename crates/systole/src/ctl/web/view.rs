@@ -68,7 +68,8 @@ pub struct ViewRow {
 
 /// Builds the view for an unreachable daemon. It is grey rather than red, because the peer may be serving.
 pub fn without_daemon(why: String) -> PageView {
-    let (headline, time) = ("The daemon does not answer".to_owned(), LocalTimestamp::at(wall_ms()).time());
+    let headline = "The daemon does not answer".to_owned();
+    let time = LocalTimestamp::at(wall_ms()).time();
     PageView {
         word: "unknown",
         headline,
@@ -80,7 +81,8 @@ pub fn without_daemon(why: String) -> PageView {
 
 /// Builds the view from the status and the history.
 pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
-    let (status, now_ms) = (&*seen.status, wall_ms());
+    let status = &*seen.status;
+    let now_ms = wall_ms();
     let (mut troubles, remarks): (Vec<_>, Vec<_>) =
         seen.problems().into_iter().partition(|one| one.code > 0 || one.is_unmonitored());
     troubles.sort_by_key(|one| std::cmp::Reverse(one.code));
@@ -112,14 +114,15 @@ pub fn of(seen: &StatusReport, stories: &NodeHistories) -> PageView {
 
 /// Adds the headline, which names the groups in the worst state.
 fn with_headline(mut view: PageView, seen: &StatusReport, now_ms: u64) -> PageView {
-    let (status, me) = (&*seen.status, &seen.status.node);
-    let rivals = seen.found.by_kind().address_conflicts;
+    let status = &*seen.status;
+    let me = &seen.status.node;
+    let conflicts = seen.found.by_kind().address_conflicts;
     // While all nodes are reachable, an address conflict comes from a third machine or a split brain that has ended.
     let apart = status.nodes.iter().any(|node| matches!(node.state, NodeState::Dead | NodeState::Init));
-    let contested = rivals
+    let contested = conflicts
         .iter()
-        .filter(|rival| apart && !rival.unanswered)
-        .filter_map(|rival| seen.group_aliases.get(&rival.address?.to_string()));
+        .filter(|conflicting| apart && !conflicting.unanswered)
+        .filter_map(|conflicting| seen.group_aliases.get(&conflicting.address?.to_string()));
     let contested: Vec<&String> = contested.collect();
     let those = |test: &dyn Fn(&GroupStatus) -> bool| status.groups.iter().filter(|one| test(one)).collect::<Vec<_>>();
     let say = |groups: &[&GroupStatus], one: &str, many: &str| match groups {
@@ -247,17 +250,17 @@ fn safeguard(check: &SafeguardCheck, status: &ClusterStatus) -> ViewRow {
 }
 
 fn witness(all: &QuorumStatus) -> Option<ViewRow> {
-    let voice = all.voters.iter().find(|voice| voice.witness)?;
-    let (tone, state) = match (&voice.trouble, all.rule) {
+    let voter = all.voters.iter().find(|voter| voter.witness)?;
+    let (tone, state) = match (&voter.trouble, all.rule) {
         (None, QuorumRule::Majority) => (ViewSeverity::Fine, "witness"),
         (None, _) => (ViewSeverity::Unknown, "witness, not active yet"),
         (Some(_), _) => (ViewSeverity::Degraded, "witness, not usable"),
     };
     Some(ViewRow {
-        name: voice.name.clone(),
+        name: voter.name.clone(),
         tone,
         state: state.to_owned(),
-        note: Some(quorum::describe_vote(voice)),
+        note: Some(quorum::describe_vote(voter)),
         links: Vec::new(),
         witness: true,
     })

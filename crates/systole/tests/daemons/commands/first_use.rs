@@ -16,7 +16,8 @@ fn status_lists_the_services_and_leaves_key_and_statistics_to_verbose() {
     let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     pair.wait_until_healthy(&pair.beta);
-    let (short, verbose) = (pair.beta.systole(&["status"]).out, pair.beta.systole(&["status", "--verbose"]).out);
+    let short = pair.beta.systole(&["status"]).out;
+    let verbose = pair.beta.systole(&["status", "--verbose"]).out;
     assert!(short.contains("; services: apache2\n") && short.lines().count() <= 10, "{short}");
     for detail in ["heartbeats are signed", "worst gap", "near timeouts", "Links of this node"] {
         assert!(!short.contains(detail) && verbose.contains(detail), "{detail}\n{short}\n{verbose}");

@@ -59,7 +59,8 @@ fn every_stage_of_a_takeover_is_told_in_order_and_they_add_up() {
     let sum = taken["verdict_to_answer_ms"].as_f64().unwrap() + at(&taken, "verdict");
     assert!((sum - at(&taken, "answered")).abs() < 0.01, "{taken:#}");
     // The times count from the last heartbeat, and lie between the moments at which the test saw the states before and after.
-    let (told, rounding) = (|stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0), Duration::from_millis(2));
+    let told = |stage| Duration::from_secs_f64(at(&taken, stage) / 1000.0);
+    let rounding = Duration::from_millis(2);
     assert!(survived <= told("verdict") + rounding, "alive after {survived:?}\n{taken:#}");
     assert!(told("verdict") <= latest_verdict + rounding, "dead after {latest_verdict:?}\n{taken:#}");
     assert!(
@@ -94,7 +95,8 @@ fn a_planned_move_is_told_on_both_sides() {
     assert_eq!(moved.code(), Some(0), "{}{}", moved.out, moved.err);
     pair.settled("beta");
     pair.wait("the first good answer", |pair| Ok(answered(&pair.beta, KEY)));
-    let (gave, took) = (decision(&pair.alpha, KEY, "released"), decision(&pair.beta, KEY, "taken"));
+    let gave = decision(&pair.alpha, KEY, "released");
+    let took = decision(&pair.beta, KEY, "taken");
     assert_eq!(names(&gave), ["asked", "decided", "stopped", "stopped", "released"], "{gave:#}");
     let way = ["letting_go", "decided", "address_up", "announced", "started", "answered"];
     assert_eq!((names(&took), &took["from"]), (way.map(str::to_owned).to_vec(), &"alpha".into()), "{took:#}");

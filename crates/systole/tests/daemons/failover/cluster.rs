@@ -122,7 +122,9 @@ fn standby_and_takeover_wait_for_the_result() {
 fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
     let mut pair = pair("on", HARESOURCES).with_times(20, 60);
     pair.up();
-    let (from, apache, hands) = (pair.browse_patiently(), pair.alpha.apache_main(), pair.alpha.hands());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
+    let hands = pair.alpha.hands();
     assert_eq!(hands.len(), 1, "{:?}", pair.alpha.node.processes());
     // Keep the bridge socket open, like a child process that is stuck loading from a hung disk.
     let pid = Pid::from_raw(i32::try_from(hands[0]).unwrap()).unwrap();
@@ -142,7 +144,9 @@ fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
 fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
-    let (from, apache, hands) = (Instant::now(), pair.alpha.apache_main(), pair.alpha.hands());
+    let from = Instant::now();
+    let apache = pair.alpha.apache_main();
+    let hands = pair.alpha.hands();
     assert!(signal(&[hands[0]], Signal::STOP));
     pair.wait("new hands that answer", |pair| {
         let now = pair.alpha.hands();

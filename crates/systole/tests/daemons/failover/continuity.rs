@@ -110,7 +110,8 @@ fn a_group_that_nobody_took_returns_to_its_last_node() {
 fn fastdead_also_holds_for_a_lost_carrier_with_two_links() {
     let mut pair = crate::pair::pair("off", crate::pair::HARESOURCES).with_times(120, 120).with_line("#@ fastdead 60");
     pair.up();
-    let (apache, from) = (pair.alpha.apache_main(), Instant::now());
+    let apache = pair.alpha.apache_main();
+    let from = Instant::now();
     pair.alpha.node.unplug().unwrap();
     pair.wait_for_log(&pair.alpha, "Interface eth0 has no carrier");
     (0..5).for_each(|_| pair.wait_for_heartbeat("/dev/ttyS0"));

@@ -19,7 +19,8 @@ fn on_switch(pair: &TestPair, line: &str) {
 /// Has the switch answer ARP for the service address in alpha's name, as an EVPN switch does.
 fn suppress_arp(pair: &TestPair) {
     let shown = pair.alpha.sh("ip -brief link show eth0");
-    let (mac, port) = (shown.split_whitespace().nth(2).unwrap(), pair.alpha.node.port().unwrap());
+    let mac = shown.split_whitespace().nth(2).unwrap();
+    let port = pair.alpha.node.port().unwrap();
     on_switch(
         pair,
         &format!("ip neighbour replace {ADDRESS} lladdr {mac} dev br0; bridge link set dev {port} neigh_suppress on"),

@@ -126,7 +126,8 @@ fn figures() {
         );
         assert!(outage < SOON);
     }
-    let (pair, from) = (probing_pair(TUTORIAL, NETWORK, "icmp"), Instant::now());
+    let pair = probing_pair(TUTORIAL, NETWORK, "icmp");
+    let from = Instant::now();
     for _ in 0..20 {
         paused(&pair, |from| pair.idle(Duration::from_millis(300).saturating_sub(from.elapsed())).unwrap());
         pair.idle(Duration::from_millis(730)).unwrap();

@@ -52,7 +52,7 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
     pair.never_two(from);
 
     // Fixing the key moves nothing.
-    let mended = Instant::now();
+    let repaired = Instant::now();
     let lost = if winner == "alpha" { &mut pair.beta } else { &mut pair.alpha };
     lost.stop();
     key(lost, if winner == "alpha" { "a-secret-of-the-test" } else { "not-the-one-of-alpha" });
@@ -62,7 +62,7 @@ fn two_nodes_with_different_keys_never_both_serve_and_each_says_so() {
         Ok(pair.alpha.live_status().node("beta").named.is_empty()
             && pair.beta.live_status().node("alpha").named.is_empty())
     });
-    pair.never_two(mended);
+    pair.never_two(repaired);
 }
 
 #[test]

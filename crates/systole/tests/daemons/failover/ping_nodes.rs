@@ -62,7 +62,7 @@ fn what_both_lose_moves_nothing() {
 }
 
 fn unanswered(member: &TestNode) -> bool {
-    member.live_status().address_conflicts.iter().any(|rival| rival.unanswered)
+    member.live_status().address_conflicts.iter().any(|conflicting| conflicting.unanswered)
 }
 
 #[test]

@@ -33,10 +33,10 @@ fn five_heartbeats(pair: &TestPair, link: &str) {
 }
 
 /// Asserts that the group moves to beta once, and stays there after the switch is repaired.
-fn moves_once(pair: &TestPair, from: Instant, mend: impl FnOnce(&TestPair)) {
+fn moves_once(pair: &TestPair, from: Instant, fix: impl FnOnce(&TestPair)) {
     pair.settled("beta");
     pair.wait_for_log(&pair.beta, "released by alpha, which reaches no neighbour on the service network");
-    mend(pair);
+    fix(pair);
     five_heartbeats(pair, "eth0");
     pair.settled("beta");
     assert_eq!(pair.moves("alpha", from), ["beta"], "{}", pair.logs());

@@ -23,7 +23,8 @@ fn a_shared_disk_is_degraded_until_a_fence_has_passed_its_test() {
     rack.pair.write("resource.d/iscsi-disk", DISK, 0o755);
     rack.pair.write("haresources", &HARESOURCES.replace("apache2", "iscsi-disk apache2"), 0o644);
     let mut rack = rack.started();
-    let (missing, (code, said)) = ("has a shared disk, and no fence device of beta has passed a test", status(&rack));
+    let missing = "has a shared disk, and no fence device of beta has passed a test";
+    let (code, said) = status(&rack);
     assert!(code == Some(1) && said.contains(missing) && !said.contains("Protection level 4"), "{said}");
     assert_eq!(rack.systole("fence test beta --yes").0, Some(0));
     rack.boots = true;

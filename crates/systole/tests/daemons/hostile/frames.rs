@@ -39,7 +39,8 @@ pub fn read(bytes: &[u8], keys: &KeyRing) -> Option<Message> {
 
 /// Waits for a new heartbeat from `node` and returns it.
 pub fn beat_of(stranger: &RogueHost, node: &str, keys: &KeyRing) -> Message {
-    let (from, limit) = (Instant::now(), Duration::from_secs(60));
+    let from = Instant::now();
+    let limit = Duration::from_secs(60);
     while from.elapsed() < limit {
         let heard = stranger.received(from).into_iter().rev().filter_map(|datagram| read(&datagram.bytes, keys));
         let mut beats = heard.filter(|m| m.from.as_str() == node && matches!(m.body, MessageBody::Status { .. }));

@@ -168,7 +168,8 @@ fn asking_for_everything_again_is_answered_within_bounds() {
     let keys = crc(1);
     let calm = QuietPeriod::from_now(&pair);
     let genuine = beat_of(&stranger, "beta", &keys);
-    let (first, last) = (Sequence(1), Sequence(u64::MAX));
+    let first = Sequence(1);
+    let last = Sequence(u64::MAX);
     let mut requests = Vec::new();
     for body in [
         MessageBody::Rexmit { first, last },

@@ -116,7 +116,8 @@ fn never_delivered(mut pair: TestPair, stranger: &RogueHost) {
     pair.cable.restore();
     pair.page("beta", silent);
     pair.settled("beta");
-    let (from, known) = (Instant::now(), pair.beta.daemon_log().len());
+    let from = Instant::now();
+    let known = pair.beta.daemon_log().len();
     for pause in [200, 0] {
         for bytes in &undelivered {
             stranger.broadcast(bytes).unwrap();
@@ -146,8 +147,8 @@ fn a_recording_convinces_no_booting_node() {
     let heard = stranger.received(from);
     let lives = generations_of("alpha", &heard);
     assert_eq!(lives.len(), 2, "{lives:?}");
-    let (first, second) =
-        (frames_of_generation("alpha", lives[0], &heard), frames_of_generation("alpha", lives[1], &heard));
+    let first = frames_of_generation("alpha", lives[0], &heard);
+    let second = frames_of_generation("alpha", lives[1], &heard);
     assert!(is_goodbye(first.last().unwrap()), "the first life ended with a goodbye");
     let farewell = first.get(first.len() - 8..).unwrap();
 

@@ -40,7 +40,9 @@ impl PostgresNode<'_> {
 
     /// Runs a script as root. Returns its exit status and its output.
     fn attempt(self, script: &str) -> (i32, String) {
-        let (version, node, peer) = (self.version, NAMES[self.number], NAMES[1 - self.number]);
+        let version = self.version;
+        let node = NAMES[self.number];
+        let peer = NAMES[1 - self.number];
         let script = format!("V={version} NODE={node} PEER={peer}\n{PRELUDE}\n{script}");
         let output = self.machines[self.number].run(&["bash", "-ec", &script]);
         (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&output.stdout).trim().to_owned())

@@ -58,7 +58,8 @@ fn the_french_tutorial() {
 #[ignore = "make test-manual"]
 fn from_heartbeat_and_back() {
     systole_lab::LegacyHeartbeat::require();
-    let (room, page) = (ManualLab::new(), page("migrating.md"));
+    let room = ManualLab::new();
+    let page = page("migrating.md");
     let [check, ha_cf, haresources, authkeys, backup, idle, stop, serving, back] = &page[..] else {
         panic!("{page:?}")
     };

@@ -42,8 +42,10 @@ impl FrameCapture {
             .map(str::to_owned);
         assert!(Command::new(&lines[0]).args(&lines[1..]).status().unwrap().success());
         let network = File::open(format!("/proc/{pid}/ns/net")).unwrap();
-        let (seen, ending) = (Arc::new(Mutex::default()), Arc::new(AtomicBool::new(false)));
-        let (notes, end) = (Arc::clone(&seen), Arc::clone(&ending));
+        let seen = Arc::new(Mutex::default());
+        let ending = Arc::new(AtomicBool::new(false));
+        let notes = Arc::clone(&seen);
+        let end = Arc::clone(&ending);
         let socket = std::thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();
             packets()
@@ -138,7 +140,8 @@ fn line<'a>(fields: impl Iterator<Item = FrameField<'a>>) -> String {
 /// Formats a time of day in UTC, like the logs of the lab machines.
 fn clock(at: SystemTime) -> String {
     let ms = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
-    let (s, ms) = (ms / 1000, ms % 1000);
+    let s = ms / 1000;
+    let ms = ms % 1000;
     format!("{:02}:{:02}:{:02}.{ms:03}", s / 3600 % 24, s / 60 % 60, s % 60)
 }
 

@@ -138,7 +138,8 @@ pub fn partition(kinds: Kinds) {
         (DaemonKind::Systole, DaemonKind::Systole) => pair.holders.now().unwrap().remove(0),
     };
     pair.settled(&winner);
-    let (now, before) = (pair.member(&winner).apache(), &served[usize::from(winner == "beta")]);
+    let now = pair.member(&winner).apache();
+    let before = &served[usize::from(winner == "beta")];
     if pair.member(&winner).kind == DaemonKind::Systole {
         assert_eq!(now.first(), before.first(), "the winner's Apache is the one from before\n{}", pair.logs());
     }

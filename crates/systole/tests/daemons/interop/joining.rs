@@ -62,7 +62,8 @@ fn answers(member: &InteropNode, other: &str, links: &[&str]) {
     let ask = |words: &[&str]| member.original().cl_status(words).unwrap();
     assert_eq!(ask(&["hbstatus"]).code(), Some(0));
     assert_eq!(ask(&["nodetype", other]).out.trim(), "normal");
-    let (listed, nodes) = (ask(&["listhblinks", other]).out, ask(&["listnodes"]).out);
+    let listed = ask(&["listhblinks", other]).out;
+    let nodes = ask(&["listnodes"]).out;
     let listed: Vec<&str> = listed.split_whitespace().collect();
     assert!(links.iter().all(|link| listed.contains(link)), "{listed:?}");
     assert!(nodes.contains("alpha") && nodes.contains("beta"), "{nodes}");

@@ -119,7 +119,8 @@ impl InteropNode {
 
     /// Returns Systole's standard output, followed by the shared log file.
     pub fn log(&self) -> String {
-        let (name, original) = (self.name(), self.original().log());
+        let name = self.name();
+        let original = self.original().log();
         format!("--- {name}, systoled\n{}\n--- {name}, ha-log\n{original}\n", self.daemon_log())
     }
 }

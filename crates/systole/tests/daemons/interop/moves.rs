@@ -98,7 +98,8 @@ fn handed_over(pair: &mut InteropPair) {
 
 /// Stops the daemon of alpha. Beta must serve because of the shutdown notice, and not after a deadtime.
 pub fn switchover_by_stop(pair: &mut InteropPair) {
-    let (from, known) = (Instant::now(), pair.beta.original().log().len());
+    let from = Instant::now();
+    let known = pair.beta.original().log().len();
     pair.alpha.stop();
     pair.page("beta", from);
     // Check the order in the log, not the outage: Heartbeat's scripts can take longer than deadtime on a busy machine.

@@ -59,7 +59,8 @@ pub fn start(member: &mut TestNode) {
 impl SampledCluster {
     /// Writes the files of both nodes, and starts nothing. `initdead` outlasts the test, so a node waits for its peer's start.
     pub fn new(scenario: &'static str, ha_cf: &str, haresources: &str) -> SampledCluster {
-        let (turn, program) = (TestPermit::take(), program());
+        let turn = TestPermit::take();
+        let program = program();
         let wiring = PairOptions { program: Some(&program), watched: None, timeout: TIMEOUT, ..PairOptions::default() };
         let common = "keepalive 500ms\ndeadtime 4\ninitdead 600\nauto_failback off\nnode alpha beta\nbcast eth0\n";
         let pair = LabPair::new(&StopSignal::new().unwrap(), &wiring, |node| {
@@ -87,7 +88,8 @@ impl SampledCluster {
 
     /// Switches on a third machine, `pi`, with the ha.cf and the key of the pair.
     pub fn witness(&self) -> TestNode {
-        let (name, address) = ("pi".to_owned(), "192.168.1.3/24".to_owned());
+        let name = "pi".to_owned();
+        let address = "192.168.1.3/24".to_owned();
         let mut node =
             self.pair.lab.machine(MachineSpec { name, address, program: Some(program()), serial: None }).unwrap();
         node.power_on().unwrap();

@@ -220,9 +220,10 @@ fn a_replica_with_a_witness() {
     cluster.add("status-witness", cluster.poll(&pi, "status", "witnessing[].trouble witnessing[].nodes[]"));
 
     start_both(&mut cluster);
-    let (voices, copy) = (["voices"], ["groups[].copy"]);
+    let voters = ["voices"];
+    let copy = ["groups[].copy"];
     let quorum = r#"voices.rule="majority" voices.lease_ms !voices.voices[].word_ms=null"#;
-    cluster.sample_parts(Alpha, "status", &voices, &format!("{quorum} {RUNNING}"));
+    cluster.sample_parts(Alpha, "status", &voters, &format!("{quorum} {RUNNING}"));
     let witnessed = "groups[].copy.arbiter.witness";
     cluster.sample_parts(
         Alpha,

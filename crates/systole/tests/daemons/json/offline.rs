@@ -71,7 +71,8 @@ fn check(outputs: &mut Outputs, node: &LabNode, files: [&str; 2], options: &[&st
 #[test]
 fn check_with_valid_invalid_and_fixed_files() {
     let _turn = TestPermit::take();
-    let (lab, cable) = (Lab::new(&StopSignal::new().unwrap()).unwrap(), NullModem::new().unwrap());
+    let lab = Lab::new(&StopSignal::new().unwrap()).unwrap();
+    let cable = NullModem::new().unwrap();
     let machine = |name: &str, address: &str, serial| {
         let machine = MachineSpec { name: name.into(), address: address.into(), program: Some(program()), serial };
         let mut node = lab.machine(machine).unwrap();
@@ -136,7 +137,8 @@ fn simulate(files: &tempfile::TempDir, command: &[&str]) -> serde_json::Value {
 
 #[test]
 fn plan_and_rehearse_of_one_fault() {
-    let (mut outputs, files) = (Outputs::new("plan"), files(""));
+    let mut outputs = Outputs::new("plan");
+    let files = files("");
     outputs.add("plan-list", simulate(&files, &["plan"]));
     outputs.add("plan-situation", simulate(&files, &["plan", "power-cut", "alpha"]));
     outputs.add("rehearse-fault", simulate(&files, &["rehearse", "--fault", "power-cut"]));
@@ -145,7 +147,9 @@ fn plan_and_rehearse_of_one_fault() {
 
 #[test]
 fn plan_against_other_files_and_rehearse_of_all_faults() {
-    let (mut outputs, ours, theirs) = (Outputs::new("rehearse"), files(""), files("serial /dev/ttyS0\n"));
+    let mut outputs = Outputs::new("rehearse");
+    let ours = files("");
+    let theirs = files("serial /dev/ttyS0\n");
     outputs.add("plan-against", simulate(&ours, &["plan", "--against", theirs.path().to_str().unwrap()]));
     outputs.add("rehearse", simulate(&ours, &["rehearse", "--pairs"]));
     outputs.verify();

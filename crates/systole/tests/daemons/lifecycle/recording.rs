@@ -41,7 +41,8 @@ fn recordings_of_a_real_pair_play_to_the_same_decisions() {
     pair.alpha.stop();
     pair.beta.stop();
 
-    let (alpha, beta) = (files(&pair.alpha.node), files(&pair.beta.node));
+    let alpha = files(&pair.alpha.node);
+    let beta = files(&pair.beta.node);
     assert_eq!((alpha.len(), beta.len()), (2, 2), "alpha has two lives, beta two hands\n{}", pair.logs());
     for (index, file) in alpha.iter().chain(&beta).enumerate() {
         let text = std::fs::read_to_string(file).unwrap();

@@ -12,7 +12,8 @@ fn keys_are_changed_while_both_nodes_beat_on() {
     let from = Instant::now();
     let lives = |pair: &TestPair| [&pair.alpha, &pair.beta].map(|member| member.live_status().generation);
     let before = lives(&pair);
-    let (old, new) = ("1 sha1 a-secret-of-the-test\n", "2 sha1 another-secret-of-the-test\n");
+    let old = "1 sha1 a-secret-of-the-test\n";
+    let new = "2 sha1 another-secret-of-the-test\n";
     for (keys, proves) in [
         (format!("auth 1\n{old}{new}"), "signed with sha1 (key 1), also accepted: sha1 (key 2)"),
         (format!("auth 2\n{old}{new}"), "signed with sha1 (key 2), also accepted: sha1 (key 1)"),
@@ -42,7 +43,8 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
     let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
     let good = |name: &str| std::fs::read_to_string(pair.alpha.node.disk(&format!("/etc/ha.d/{name}"))).unwrap();
-    let (ha_cf, keys) = (good("ha.cf"), good("authkeys"));
+    let ha_cf = good("ha.cf");
+    let keys = good("authkeys");
     let shown = |code: i32, words: &str| {
         pair.wait("a status that tells it", |pair| {
             let said = pair.alpha.systole(&["status"]);
@@ -74,14 +76,16 @@ fn files_that_are_not_in_force_are_a_trouble_until_they_are() {
 fn while_lines_come_and_go_those_that_stay_lose_no_request() {
     let mut pair = patient_pair("on", HARESOURCES);
     pair.up();
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     for change in 0..number("RELOADS", 4) {
         let more = if change % 2 == 0 { "alpha 192.168.1.237/24/eth0\n" } else { "" };
         pair.write("haresources", &format!("{HARESOURCES}{more}"), 0o644);
         pair.reload(PairSide::Beta);
         pair.reload(PairSide::Alpha);
         pair.wait("both by the new files, and all of them served", |pair| {
-            let (alpha, beta) = (pair.alpha.status(), pair.beta.status());
+            let alpha = pair.alpha.status();
+            let beta = pair.beta.status();
             let groups = alpha.groups;
             let serve = groups.len() == 1 + usize::from(!more.is_empty()) && groups.iter().all(|g| g.here == "running");
             Ok(serve && beta.hands && beta.groups.len() == groups.len())

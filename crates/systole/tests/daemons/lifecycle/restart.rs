@@ -26,7 +26,8 @@ fn lines(text: &str, word: &str) -> usize {
 fn killed_and_back_within_the_lifetime_nothing_moves() {
     let mut pair = slow_pair();
     pair.up();
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     for round in 1..=3 {
         pair.alpha.kill_daemon();
         pair.alpha.start();
@@ -48,7 +49,8 @@ fn alone_killed_and_back_it_goes_on_serving() {
     pair.up();
     pair.beta.power_cut();
     pair.wait("beta to be dead", |pair| Ok(pair.alpha.sees("beta") == "dead"));
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     pair.alpha.kill_daemon();
     pair.alpha.start();
     pair.wait_for_reason(&pair.alpha, "no other host answers for it");
@@ -83,7 +85,8 @@ fn what_another_machine_has_taken_meanwhile_is_given_up() {
 /// `usual` waits until the next daemon has given the address its usual lifetime.
 fn nothing_is_missed(mut pair: TestPair, usual: impl FnOnce(&TestPair)) {
     pair.up();
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     restart(&mut pair, "60");
     // Longer than deadtime, and over before beta stops waiting.
     pair.wait("the lifetime for the restart", |pair| Ok(matches!(pair.alpha.lifetime(), Lifetime::Seconds(11..=57))));

@@ -70,7 +70,8 @@ fn a_directory_that_is_removed_or_set_back_under_a_running_node_is_written_again
     let mut pair = pair();
     pair.up();
     let from = Instant::now();
-    let (uuid, first) = (content(&pair.alpha, "hb_uuid"), generation(&pair.alpha));
+    let uuid = content(&pair.alpha, "hb_uuid");
+    let first = generation(&pair.alpha);
     assert!(!uuid.is_empty() && first > 0, "{}", pair.logs());
     pair.alpha.sh(&format!("rm -rf {STATE}"));
     pair.wait("the files again", |pair| Ok(FILES.iter().all(|name| !content(&pair.alpha, name).is_empty())));

@@ -202,7 +202,8 @@ const LOGIND: &str = "[Unit]\nDefaultDependencies=no\n[Service]\nType=notify\nBu
 
 #[test]
 fn a_shutdown_of_the_machine_waits_until_the_other_node_has_the_group() {
-    let (ha_cf, haresources) = (HA_CF.replace("logfile /var/log/ha-log\n", ""), "throwaway IPaddr2::192.168.1.50/24\n");
+    let ha_cf = HA_CF.replace("logfile /var/log/ha-log\n", "");
+    let haresources = "throwaway IPaddr2::192.168.1.50/24\n";
     let files = [
         ("/etc/other/ha.cf", ha_cf.as_str()),
         ("/etc/other/haresources", haresources),

@@ -26,7 +26,8 @@ fn an_object_store_works_and_its_secret_key_never_reaches_curl() {
     let _minio = Minio::start(pi.node.pid().unwrap()).unwrap();
     install(&pair.alpha);
     let done = pair.alpha.node.sh(&format!("echo {} | systole witness setup", Minio::KEYS)).unwrap();
-    let (input, (key, secret)) = (pair.alpha.sh("cat /tmp/curl-input"), Minio::KEYS.split_once(':').unwrap());
+    let input = pair.alpha.sh("cat /tmp/curl-input");
+    let (key, secret) = Minio::KEYS.split_once(':').unwrap();
     assert!(input.contains(key) && !input.contains(secret), "the secret key has reached curl:\n{input}");
     assert_eq!(done.code(), Some(0), "{done:?}");
 }

@@ -183,7 +183,8 @@ fn a_daemon_that_is_stopped_during_maintenance_leaves_its_services_and_one_node_
     // Match only titles, because the peer may mention the maintenance in the body of another notification.
     let begins = |notice: &&String| notice.lines().next().is_some_and(|title| title.contains("NO failover"));
     let told = |member: &TestNode| notifications(member).iter().filter(begins).count();
-    let (from, apache) = (Instant::now(), pair.alpha.apache_main());
+    let from = Instant::now();
+    let apache = pair.alpha.apache_main();
     assert_eq!(pair.beta.systole(&["maintenance", "on", "--for", "10 min"]).code(), Some(0));
     pair.wait("a notice", |pair| Ok(told(&pair.beta) == 1));
     pair.alpha.stop();
@@ -220,7 +221,8 @@ fn a_maintenance_ends_by_itself_and_then_a_dead_owner_is_replaced() {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
     wait_until_at_rest(&pair);
-    let (from, span) = (Instant::now(), Duration::from_secs(12));
+    let from = Instant::now();
+    let span = Duration::from_secs(12);
     let on = pair.alpha.systole(&["maintenance", "on", "--for", "12"]);
     assert_eq!(on.code(), Some(0), "{on:?}");
     pair.alpha.power_cut();

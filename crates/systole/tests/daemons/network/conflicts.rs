@@ -110,7 +110,8 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     let mut announcements = Announcements::at(&gamma);
     pair.up();
     announcements.wait_for_burst(&pair);
-    let (mac, from) = (mac_of(&gamma), Instant::now());
+    let mac = mac_of(&gamma);
+    let from = Instant::now();
     assert!(pair.alpha.live_status().address_conflicts.is_empty());
     // Wait until conflict detection is listening.
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
@@ -120,8 +121,8 @@ fn a_machine_that_claims_the_address_is_named_and_answered_at_once() {
     pair.wait("alpha to name it", |pair| Ok(!pair.alpha.status().address_conflicts.is_empty()));
     gamma.sh("ip addr del 192.168.1.236/24 dev eth0").unwrap().ok("ip").unwrap();
     assert!(announcements.rounds() >= 1, "the answer comes before the report\n{}", pair.logs());
-    let rival = pair.alpha.live_status().address_conflicts.remove(0);
-    assert_eq!((rival.address.as_deref(), &rival.by), (Some("192.168.1.236"), &mac));
+    let conflicting = pair.alpha.live_status().address_conflicts.remove(0);
+    assert_eq!((conflicting.address.as_deref(), &conflicting.by), (Some("192.168.1.236"), &mac));
     let page = pair.alpha.systole(&["status"]);
     assert_eq!(page.code(), Some(1), "{}", page.out);
     assert!(
@@ -157,11 +158,11 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     pair.wait("alpha to listen", |pair| Ok(listens(&pair.alpha)));
     let from = Instant::now();
     assert_eq!(gamma.sh("ip addr add fd09::7/64 dev eth0 nodad").unwrap().code(), Some(0));
-    let anew = "printf 'addr del fd09::7/64 dev eth0\\naddr add fd09::7/64 dev eth0\\n' | ip -batch -";
+    let afresh = "printf 'addr del fd09::7/64 dev eth0\\naddr add fd09::7/64 dev eth0\\n' | ip -batch -";
     // The hands process would put it back in between.
     let hands = pair.alpha.hands();
     assert!(signal(&hands, Signal::STOP));
-    pair.alpha.sh(anew);
+    pair.alpha.sh(afresh);
     assert!(signal(&hands, Signal::CONT));
     pair.wait("it to be repaired", |pair| {
         Ok(pair
@@ -174,8 +175,8 @@ fn dadfailed_address_is_added_again_and_the_conflict_reported() {
     pair.wait("alpha to name it", |pair| {
         Ok(pair.alpha.status().address_conflicts.iter().any(|one| one.address.as_deref() == Some("fd09::7")))
     });
-    let rivals: Vec<String> = pair.alpha.live_status().address_conflicts.into_iter().map(|one| one.by).collect();
-    assert_eq!(rivals, [mac_of(&gamma)]);
+    let conflicts: Vec<String> = pair.alpha.live_status().address_conflicts.into_iter().map(|one| one.by).collect();
+    assert_eq!(conflicts, [mac_of(&gamma)]);
     pair.undisturbed("alpha", from);
 }
 
@@ -209,7 +210,8 @@ fn announcements_resume_after_the_hands_process_is_killed() {
     let mut announcements = Announcements::at(&gamma);
     pair.up();
     announcements.wait_for_burst(&pair);
-    let (killed, before) = (Instant::now(), pair.alpha.hands());
+    let killed = Instant::now();
+    let before = pair.alpha.hands();
     kill(before[0]);
     announcements.wait_for_burst(&pair);
     assert_ne!(pair.alpha.hands(), before);

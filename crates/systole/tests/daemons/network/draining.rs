@@ -52,7 +52,8 @@ fn download(pair: &TestPair, address: IpAddr) -> Download {
 fn repeated_syns(pair: &TestPair) -> u64 {
     let counters = std::fs::read_to_string(format!("/proc/{}/net/netstat", pair.client.pid())).unwrap();
     let mut lines = counters.lines().filter(|line| line.starts_with("TcpExt:")).map(str::split_whitespace);
-    let (names, values) = (lines.next().unwrap(), lines.next().unwrap());
+    let names = lines.next().unwrap();
+    let values = lines.next().unwrap();
     names.zip(values).find(|(name, _)| *name == "TCPSynRetrans").unwrap().1.parse().unwrap()
 }
 
@@ -85,7 +86,9 @@ fn ten_moves(address: IpAddr) {
     let checked = pair.alpha.systole(&["check"]).out;
     assert!(checked.contains("switchovers keep client connections open"), "{checked}");
     let repeated = repeated_syns(&pair);
-    let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
+    let from = Instant::now();
+    let prober = eager(&pair, address);
+    let download = download(&pair, address);
     let group = pair.alpha.status().group().key;
     for turn in 0..10 {
         let (here, there, to) =
@@ -96,7 +99,8 @@ fn ten_moves(address: IpAddr) {
             _ => here.systole(&["move", &group, to]),
         };
         assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
-        let (moved, before) = (Instant::now(), download.got());
+        let moved = Instant::now();
+        let before = download.got();
         pair.wait(&format!("move {turn} to be seen"), |_| {
             Ok(prober.look(|seen| seen.steady(moved, to, 20)) && download.got() > before)
         });
@@ -129,7 +133,9 @@ fn who_serves_on_without_the_ipv6_address_is_not_taken_for_its_owner() {
 fn flush_neighbours_while_draining(address: IpAddr) {
     let pair = warm_pair();
     let repeated = repeated_syns(&pair);
-    let (from, prober, download) = (Instant::now(), eager(&pair, address), download(&pair, address));
+    let from = Instant::now();
+    let prober = eager(&pair, address);
+    let download = download(&pair, address);
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     let moved = Instant::now();
@@ -139,7 +145,8 @@ fn flush_neighbours_while_draining(address: IpAddr) {
     for _ in 0..5 {
         pair.alpha.sh(forget);
         pair.client.run(forget).unwrap();
-        let (now, before) = (Instant::now(), download.got());
+        let now = Instant::now();
+        let before = download.got();
         pair.wait("both to be served", |_| {
             Ok(prober.look(|seen| seen.steady(now, "beta", 20)) && download.got() > before)
         });
@@ -162,7 +169,8 @@ fn flush_neighbours_while_draining(address: IpAddr) {
 fn a_daemon_that_ends_waits_for_its_clients() {
     let mut pair = warm_pair();
     let repeated = repeated_syns(&pair);
-    let (from, prober) = (Instant::now(), eager(&pair, ADDRESS.into()));
+    let from = Instant::now();
+    let prober = eager(&pair, ADDRESS.into());
     let download = download(&pair, SIX.into());
     pair.alpha.daemon().signal(Signal::TERM).unwrap();
     pair.wait("beta to serve", |_| Ok(prober.look(|seen| seen.steady(from, "beta", 20))));
@@ -186,7 +194,8 @@ fn without_the_packet_filter_it_is_a_plain_move_and_the_log_says_so() {
     }
     let checked = pair.alpha.systole(&["check"]).out;
     assert!(checked.contains("switchovers drop open connections: the kernel rejects"), "{checked}");
-    let (from, download) = (Instant::now(), download(&pair, ADDRESS.into()));
+    let from = Instant::now();
+    let download = download(&pair, ADDRESS.into());
     let moved = pair.alpha.systole(&["standby"]);
     assert_eq!(moved.code(), Some(0), "{}{}{}", moved.out, moved.err, pair.logs());
     pair.settled("beta");

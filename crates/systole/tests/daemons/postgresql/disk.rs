@@ -47,8 +47,10 @@ impl LoopDisk {
 
     /// Two machines that mount one disk see the same files, as on a NAS.
     pub fn mount(&self, member: &TestNode) {
-        let (number, place) = (self.device.metadata().unwrap().rdev(), self.place);
-        let (major, minor) = (rustix::fs::major(number), rustix::fs::minor(number));
+        let number = self.device.metadata().unwrap().rdev();
+        let place = self.place;
+        let major = rustix::fs::major(number);
+        let minor = rustix::fs::minor(number);
         member.sh(&format!(
             "mknod /dev/disk{minor} b {major} {minor} && mkdir -p {place} && mount -o noinit_itable,discard /dev/disk{minor} {place}"
         ));

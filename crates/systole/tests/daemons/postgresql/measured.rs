@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_millis(250);
 /// One fault and its timing.
 #[derive(Debug, Clone, Copy)]
 struct FaultPlan {
-    misfortune: DatabaseFault,
+    fault: DatabaseFault,
     lingers: Duration,
     /// Whether the fault is repaired without waiting for the cluster to react.
     short: bool,
@@ -33,14 +33,16 @@ struct FaultPlan {
 
 /// Returns an endless sequence of faults, determined by the seed.
 fn plans(seed: u64) -> impl Iterator<Item = FaultPlan> {
-    let (mut dice, mut deck) = (Dice::new(seed, 0), Vec::new());
+    let mut dice = Dice::new(seed, 0);
+    let mut deck = Vec::new();
     std::iter::from_fn(move || {
         if deck.is_empty() {
             deck = DatabaseFault::deck(&mut dice);
         }
         let [lingers, pause] = [1000 + dice.next() % 3000, dice.next() % 4000].map(Duration::from_millis);
-        let (short, hurry) = (dice.next().is_multiple_of(5), dice.next().is_multiple_of(5).then_some(pause));
-        Some(FaultPlan { misfortune: deck.pop()?, lingers, short, hurry })
+        let short = dice.next().is_multiple_of(5);
+        let hurry = dice.next().is_multiple_of(5).then_some(pause);
+        Some(FaultPlan { fault: deck.pop()?, lingers, short, hurry })
     })
 }
 
@@ -71,16 +73,17 @@ impl Contender {
     }
 
     fn endure(&mut self, seed: u64, span: Duration) {
-        let (start, mut twice) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut twice = 0;
         let is_systole = self.name == SYSTOLE;
-        let applies =
-            |plan: &FaultPlan| is_systole || !matches!(plan.misfortune.0, DatabaseFaultKind::Administration(_));
+        let applies = |plan: &FaultPlan| is_systole || !matches!(plan.fault.0, DatabaseFaultKind::Administration(_));
         for plan in plans(seed).filter(applies).take_while(|_| start.elapsed() < span) {
-            let (at, said) = (start.elapsed().as_secs(), self.suffer(plan));
+            let at = start.elapsed().as_secs();
+            let said = self.suffer(plan);
             let marks = [(plan.short, ", short"), (plan.hurry.is_some(), ", no rest")];
             let marks: String = marks.iter().filter(|(is, _)| *is).map(|(_, mark)| *mark).collect();
             let load = std::fs::read_to_string("/proc/loadavg").unwrap();
-            println!("{at:>5} s  {:<46} {said}  load {}{marks}", plan.misfortune, load.split(' ').next().unwrap());
+            println!("{at:>5} s  {:<46} {said}  load {}{marks}", plan.fault, load.split(' ').next().unwrap());
             self.turns += 1;
             // Print the logs immediately, because the final ones would not show the cause.
             if std::mem::replace(&mut twice, self.site.rows().twice()) != twice {
@@ -92,7 +95,7 @@ impl Contender {
 
     /// Injects and repairs one fault, and returns its timings as text.
     fn suffer(&mut self, plan: FaultPlan) -> String {
-        let one = plan.misfortune;
+        let one = plan.fault;
         let machine = one.machine(&self.site);
         if self.name == SYSTOLE && one == DatabaseFault(DatabaseFaultKind::PowerCut, FaultTarget::Writer) {
             // Short outages that the peer has survived raise this timeout, up to deadtime.
@@ -101,7 +104,8 @@ impl Contender {
         }
         let from = Instant::now();
         one.inject(&mut self.site, machine);
-        let (struck, long) = (Instant::now(), !plan.short && one.leaves_a_writer());
+        let struck = Instant::now();
+        let long = !plan.short && one.leaves_a_writer();
         if long {
             within(LONGEST, || self.site.rows().go_on(struck));
         }
@@ -111,14 +115,15 @@ impl Contender {
             self.waits.entry(one).or_default().push(wait);
         }
         one.repair(&mut self.site, machine);
-        let mended = Instant::now();
+        let repaired = Instant::now();
         match plan.hurry {
             Some(pause) => sleep(pause),
             None => self.heal(),
         }
         self.whole = plan.hurry.is_none();
-        let (wait, all) = (wait.as_secs_f64(), self.site.rows().longest_wait(from).as_secs_f64());
-        format!("{} {wait:6.2} {all:6.2} {:5.1}", self.name, mended.elapsed().as_secs_f64())
+        let wait = wait.as_secs_f64();
+        let all = self.site.rows().longest_wait(from).as_secs_f64();
+        format!("{} {wait:6.2} {all:6.2} {:5.1}", self.name, repaired.elapsed().as_secs_f64())
     }
 
     fn is_whole(&self, from: Instant) -> bool {
@@ -191,7 +196,8 @@ fn report(columns: &[Contender], systole: &Contender) {
 fn the_same_faults_for_patroni_and_systole() {
     require_program("sshd");
     let _alone = TestPermit::alone();
-    let (seed, minutes) = (number("CHAOS_SEED", std::process::id().into()), number("CHAOS_MINUTES", 7));
+    let seed = number("CHAOS_SEED", std::process::id().into());
+    let minutes = number("CHAOS_MINUTES", 7);
     println!(
         "CHAOS_SEED={seed}\nSeconds: longest time without a commit before the repair, and overall; time from \
          the repair to the next fault."

@@ -8,7 +8,9 @@ pub struct Patroni;
 
 /// `ttl` and `loop_wait` are the least that Patroni 4 allows. It gives a silent standby up as soon as Systole's script does.
 fn patroni_yml(machine: usize) -> String {
-    let (name, ip, version) = (NAMES[machine], node_address(machine), version());
+    let name = NAMES[machine];
+    let ip = node_address(machine);
+    let version = version();
     let etcd = [ALPHA, BETA, THIRD].map(|machine| format!("{}:2379", node_address(machine))).join(",");
     format!(
         "scope: shop

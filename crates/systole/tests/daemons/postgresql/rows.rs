@@ -137,12 +137,14 @@ impl CommitLog {
             sleep(SLOWLY);
         }
         while self.is_open() {
-            let (tag, sent) = (self.tags.fetch_add(1, Ordering::Relaxed), Instant::now());
+            let tag = self.tags.fetch_add(1, Ordering::Relaxed);
+            let sent = Instant::now();
             session.send(&format!(
                 "insert into orders select coalesce(max(n), 0) + 1, {tag} from orders on conflict do nothing returning n"
             ))?;
             if let Some(number) = self.outcome(&mut session, way, &name)?.first() {
-                let (number, mut confirmed) = (number.parse().unwrap(), self.confirmed.lock().unwrap());
+                let number = number.parse().unwrap();
+                let mut confirmed = self.confirmed.lock().unwrap();
                 confirmed.push(CommittedRow { number, tag, way, sent, at: Instant::now() });
                 self.twice.fetch_add((!self.numbers.lock().unwrap().insert(number)).into(), Ordering::Relaxed);
             }
@@ -157,8 +159,8 @@ impl CommitLog {
         let works = format!("select 1 from pg_stat_activity where application_name = '{name}' and state = 'active'");
         let mut forgotten = false;
         loop {
-            let patience = if way.timed { DOUBT } else { QUERY_TIMEOUT };
-            if let Some(answer) = session.answer(if forgotten { DOUBT / 10 } else { patience })? {
+            let timeout = if way.timed { DOUBT } else { QUERY_TIMEOUT };
+            if let Some(answer) = session.answer(if forgotten { DOUBT / 10 } else { timeout })? {
                 return answer.map_err(std::io::Error::other);
             }
             if forgotten || !self.is_open() {

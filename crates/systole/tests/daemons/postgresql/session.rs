@@ -43,14 +43,14 @@ impl SqlSession {
         self.stream.write_all(&framed(b"Q", format!("{sql}\0").as_bytes()))
     }
 
-    pub fn ask(&mut self, sql: &str, patience: Duration) -> Result<Vec<String>> {
+    pub fn ask(&mut self, sql: &str, timeout: Duration) -> Result<Vec<String>> {
         self.send(sql)?;
-        self.answer(patience)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)
+        self.answer(timeout)?.ok_or(ErrorKind::TimedOut)?.map_err(Error::other)
     }
 
     /// Reads a response up to its commit. Returns `None` on timeout, after which it can be called again.
-    pub fn answer(&mut self, patience: Duration) -> Result<Option<QueryResult>> {
-        self.stream.set_read_timeout(Some(patience))?;
+    pub fn answer(&mut self, timeout: Duration) -> Result<Option<QueryResult>> {
+        self.stream.set_read_timeout(Some(timeout))?;
         loop {
             while let Some((kind, body)) = self.message() {
                 match kind {

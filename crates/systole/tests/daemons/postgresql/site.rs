@@ -63,7 +63,8 @@ impl DatabaseSite {
         LoopDisk::require();
         let (mut pair, third) = three("", "");
         pair.prober = HttpProber::default();
-        let (disks, lines) = (std::array::from_fn(|_| LoopDisk::new("/var/lib")), BTreeSet::new());
+        let disks = std::array::from_fn(|_| LoopDisk::new("/var/lib"));
+        let lines = BTreeSet::new();
         let mut site =
             DatabaseSite { rows: None, programs: Vec::new(), third, pair, disks, shared: None, keeper, lines };
         for machine in [ALPHA, BETA, THIRD] {

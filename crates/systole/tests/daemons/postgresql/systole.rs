@@ -33,7 +33,8 @@ pub fn psql(site: &DatabaseSite, machine: usize, sql: &str) -> String {
 
 /// Imitates the package installation, and grants the clients access.
 fn install(site: &DatabaseSite, machine: usize) {
-    let (member, version) = (site.at(machine), version());
+    let member = site.at(machine);
+    let version = version();
     let defaults = "/etc/postgresql-common/createcluster.conf";
     write(&member.node, defaults, &std::fs::read_to_string(defaults).unwrap(), 0o644);
     write(&member.node, "resource.d/postgresql-replica", SCRIPT, 0o755);
@@ -71,16 +72,17 @@ impl ClusterManager for Systole {
                 format!("#@ witness ssh:ha@{}/shop\n", node_address(THIRD))
             }
         };
-        let (alpha, beta) = (node_address(ALPHA), node_address(BETA));
+        let alpha = node_address(ALPHA);
+        let beta = node_address(BETA);
         // Only the benchmark needs the default timers. With them a busy machine reads the witness store too late and loses the quorum.
         let timers = if *self == Systole::Nas { "#@ profile default" } else { "keepalive 500ms\ndeadtime 8" };
         let ha_cf =
             format!("{timers}\nucast eth0 {alpha}\nucast eth0 {beta}\nauto_failback off\nnode alpha beta\n{witness}");
-        let seldom = if *self == Systole::HourlyMonitor { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
+        let rate_limit = if *self == Systole::HourlyMonitor { "#@ postgresql-replica: monitor=3600s\n" } else { "" };
         for machine in [ALPHA, BETA] {
             install(site, machine);
             site.writes(machine, "ha.cf", &ha_cf);
-            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n{seldom}"));
+            site.writes(machine, "haresources", &format!("alpha postgresql-replica {ADDRESS}\n{rate_limit}"));
         }
         psql(site, ALPHA, TABLE);
         site.types(ALPHA, "systole keygen --write");

@@ -22,7 +22,8 @@ fn status_and_check_name_whatever_would_fail_a_start() {
     }
     let pair = started(pair);
     let ipv6 = |off: u8| format!("echo {off} >/proc/sys/net/ipv6/conf/eth0/disable_ipv6");
-    let (off, on) = (ipv6(1), ipv6(0));
+    let off = ipv6(1);
+    let on = ipv6(0);
     for (fault, words, repair) in [
         (off.as_str(), "fd00::236 needs IPv6, which is off on eth0", on.as_str()),
         ("mount -o remount,size=8m / && ! cat /dev/zero >/run/journal", "/run is full", "rm /run/journal"),

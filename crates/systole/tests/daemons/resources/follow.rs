@@ -58,7 +58,8 @@ impl EtcdMachine {
 
 /// Starts Patroni. As in Debian's configuration, its REST API listens only on the node's own address.
 fn patroni(member: &TestNode, number: u8) -> LabProcess {
-    let (name, ip) = (member.node.name(), format!("192.168.1.{number}"));
+    let name = member.node.name();
+    let ip = format!("192.168.1.{number}");
     let version = crate::postgresql::version();
     let text = format!(
         "scope: shop\nname: {name}\nrestapi: {{listen: '{ip}:8008', connect_address: '{ip}:8008'}}\n\

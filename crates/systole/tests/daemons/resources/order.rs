@@ -144,7 +144,8 @@ fn a_changed_line_changes_what_changed() {
         }
     }
     pair.up();
-    let (from, apache) = (pair.browse_patiently(), pair.alpha.apache_main());
+    let from = pair.browse_patiently();
+    let apache = pair.alpha.apache_main();
     write(
         &pair.alpha.node,
         "haresources",

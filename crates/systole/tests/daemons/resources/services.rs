@@ -62,7 +62,8 @@ fn a_killed_apache_is_served_again_at_once_and_where_it_was() {
     assert_eq!(said(&pair.alpha, "failed here; restarting the failed resources"), 1, "{}", pair.logs());
 
     // Kill only the main process. Its workers would keep serving and hold the port.
-    let (from, main) = (Instant::now(), pair.alpha.apache_main());
+    let from = Instant::now();
+    let main = pair.alpha.apache_main();
     signal(&[main], Signal::KILL);
     pair.wait("a second restart", |pair| Ok(pair.alpha.why().contains("restart 2 of 3")));
     pair.settled("alpha");
@@ -168,7 +169,8 @@ fn service_that_fails_on_both_nodes_recovers_after_the_fix() {
 /// failed too often.
 fn kills_it_with_its_successors(member: &TestNode, other: &TestNode) {
     let given_up = || said(member, "could not be started here") + said(other, "Acquiring resource group");
-    let (before, begun) = (given_up(), Instant::now());
+    let before = given_up();
+    let begun = Instant::now();
     // No pause: a start that is missed succeeds.
     while given_up() == before {
         assert!(begun.elapsed() < Duration::from_secs(60), "no start failed\n{}", member.daemon_log());
@@ -180,7 +182,9 @@ fn kills_it_with_its_successors(member: &TestNode, other: &TestNode) {
 fn fails_on_both_nodes_in_turn() -> Vec<Duration> {
     let mut pair = pair("on", HARESOURCES);
     pair.up();
-    let (from, mut who, mut outages) = (Instant::now(), "alpha", Vec::new());
+    let from = Instant::now();
+    let mut who = "alpha";
+    let mut outages = Vec::new();
     let outage = |pair: &TestPair, from| pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
     for _ in 0..3 {
         let killed = Instant::now();
@@ -237,7 +241,8 @@ fn a_shop_that_is_being_upgraded_is_left_to_itself() {
     let mut pair = pair("on", &format!("{HARESOURCES}#@ apache2: monitor=50ms\n"));
     pair.up();
     wait_until_monitored(&pair, &pair.alpha);
-    let (from, main) = (Instant::now(), pair.alpha.apache_main());
+    let from = Instant::now();
+    let main = pair.alpha.apache_main();
     upgrade(&pair.alpha);
     pair.wait("many bad answers", |pair| Ok(health_checks(&pair.alpha, 503) > 50));
     assert_eq!(pair.alpha.apache_main(), main, "{}", pair.logs());
@@ -303,7 +308,8 @@ fn a_script_that_lies_is_found_out_by_a_check() {
     );
     pair.write("is-well", "#!/bin/sh\n[ -e /run/liar ] || { echo it is gone; exit 1; }\n", 0o755);
     pair.up();
-    let (from, apache) = (Instant::now(), pair.alpha.apache_main());
+    let from = Instant::now();
+    let apache = pair.alpha.apache_main();
     assert_eq!(lines(&pair.alpha, "/var/liar"), 1);
     // The service dies, but its script keeps reporting running.
     pair.alpha.node.sh("touch /run/liar.lies; rm /run/liar").unwrap();

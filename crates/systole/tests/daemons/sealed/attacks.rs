@@ -27,11 +27,13 @@ fn forged(message: &Message, secret: &str) -> Vec<u8> {
 
 #[test]
 fn a_listener_reads_nothing_and_decode_with_the_key_does() {
-    let (pair, from) = (pair("off", HARESOURCES), Instant::now());
+    let pair = pair("off", HARESOURCES);
+    let from = Instant::now();
     pair.cable.tap();
     let (pair, stranger) = sealed(pair, "");
     assert_eq!(pair.alpha.systole(&["diff"]).code(), Some(0), "{}", pair.logs());
-    let (datagrams, [line, _]) = (frames(&stranger, "alpha", from), pair.cable.tapped());
+    let datagrams = frames(&stranger, "alpha", from);
+    let [line, _] = pair.cable.tapped();
     assert!(line.len() > 300 && datagrams.iter().any(|bytes| bytes.len() > SHORT));
     for bytes in datagrams.iter().chain([&line]) {
         let text = String::from_utf8_lossy(bytes);
@@ -99,7 +101,8 @@ fn a_sealed_recording_moves_no_running_node_and_convinces_no_booting_one() {
     let goodbye =
         |bytes: &Vec<u8>| read(bytes, &key(SECRET)).is_some_and(|message| message.body == MessageBody::ShutDone);
     assert!(recording.iter().any(goodbye));
-    let (calm, pause) = (QuietPeriod::from_now(&pair), Duration::from_millis(10));
+    let calm = QuietPeriod::from_now(&pair);
+    let pause = Duration::from_millis(10);
     while_replaying(&stranger, &recording, pause, || {
         pair.wait("15 beats", |_| Ok(frames(&stranger, "beta", calm.from).len() >= 15));
         calm.holds(&pair, "alpha", "a recording");
@@ -146,8 +149,9 @@ fn a_node_that_is_behind_its_own_heartbeats_stops_using_its_nonces() {
     steady(&pair, &stranger, 3);
     // The random number in the header from which the keys of a run are derived.
     let session = || frames(&stranger, "alpha", from).pop().unwrap()[5..13].to_vec();
-    let (before, generation, mut ahead) =
-        (session(), pair.alpha.live_status().generation, whole(&stranger, "beta", from));
+    let before = session();
+    let generation = pair.alpha.live_status().generation;
+    let mut ahead = whole(&stranger, "beta", from);
     let MessageBody::Status { beat: Some(beat), .. } = &mut ahead.body else { panic!("{ahead:?}") };
     std::sync::Arc::make_mut(beat).acks[0].sequence.0 += 10_000;
     pair.wait("alpha to notice", |pair| {

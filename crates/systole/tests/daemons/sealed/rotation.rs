@@ -65,7 +65,8 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
     let line = alone.out.trim();
     pair.wait("beta to know", |pair| Ok(pair.beta.systole(&["status"]).out.contains("alpha: step 1 of 3")));
 
-    let (before, second) = (authkeys(&pair.beta), pair.beta.systole(&["keys", "rotate"]));
+    let before = authkeys(&pair.beta);
+    let second = pair.beta.systole(&["keys", "rotate"]);
     assert!(second.code() == Some(1) && second.err.contains("alpha has already started a rotation"), "{second:?}");
     let join = |line: &str| pair.beta.node.sh(&format!("echo '{line}' | systole keys rotate --join --wait 1")).unwrap();
     let cut = join(&line[..40]);
@@ -94,7 +95,8 @@ fn a_change_waits_for_the_other_node_and_survives_mistakes() {
 #[test]
 fn keygen_writes_a_file_that_check_takes_and_overwrites_none() {
     let pair = pair("off", HARESOURCES);
-    let (before, refused) = (authkeys(&pair.alpha), pair.alpha.systole(&["keygen", "--write"]));
+    let before = authkeys(&pair.alpha);
+    let refused = pair.alpha.systole(&["keygen", "--write"]);
     assert!(refused.code() == Some(1) && refused.err.contains("systole keys rotate"), "{refused:?}");
     assert_eq!(authkeys(&pair.alpha), before);
     assert_eq!(pair.alpha.systole(&["keys", "rotate"]).code(), Some(3));

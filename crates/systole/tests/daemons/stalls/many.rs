@@ -53,7 +53,8 @@ type StallCheck<'a> = &'a (dyn Fn(&StallPlan, &StallResult) -> anyhow::Result<()
 /// Runs all stalls, and panics with the numbers of those that failed.
 pub fn stops(order: StallRun, check: StallCheck<'_>) {
     println!("{order:?}");
-    let (tally, begin) = (Mutex::new(StallTally::default()), Instant::now());
+    let tally = Mutex::new(StallTally::default());
+    let begin = Instant::now();
     std::thread::scope(|scope| {
         let work = || works(&order, check, &tally, begin);
         let workers: Vec<_> = (0..order.pairs).map(|_| scope.spawn(work)).collect();

@@ -125,7 +125,8 @@ impl fmt::Display for StallPlan {
                 StalledProcess::Hands => "hands",
                 StalledProcess::Both => "heart and hands",
             };
-            let (begin, end) = (stop.begin.as_secs_f64(), stop.end.as_secs_f64());
+            let begin = stop.begin.as_secs_f64();
+            let end = stop.end.as_secs_f64();
             write!(f, "{}{who}'s {part} {begin:.1} to {end:.1} s", if number == 0 { "" } else { ", " })?;
         }
         Ok(())

@@ -61,7 +61,8 @@ fn harmless(deadtime: Duration) -> Duration {
 
 /// Waits until one node serves and both see each other, and returns the active node.
 fn at_rest(pair: &TestPair) -> String {
-    let (from, mut who) = (Instant::now(), String::new());
+    let from = Instant::now();
+    let mut who = String::new();
     pair.wait("one that serves, and both nodes active", |pair| {
         let holders = pair.holders.now()?;
         let [holder] = &holders[..] else { return Ok(false) };

@@ -96,7 +96,8 @@ impl Browser {
     pub fn tree(&self) -> String {
         let tree = self.devtools("Accessibility.getFullAXTree", &json!({}));
         let nodes = tree["nodes"].as_array().unwrap();
-        let (mut text, mut next) = (String::new(), vec![&nodes[0]]);
+        let mut text = String::new();
+        let mut next = vec![&nodes[0]];
         while let Some(node) = next.pop() {
             let [role, name] = ["role", "name"].map(|field| node[field]["value"].as_str().unwrap_or_default());
             if !["none", "generic", "paragraph", "InlineTextBox"].contains(&role) {

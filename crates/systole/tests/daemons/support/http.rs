@@ -35,7 +35,8 @@ impl MockHttpServer {
         answer: impl Fn(&MockHttpRequest) -> Option<String> + Send + Sync + 'static,
     ) -> MockHttpServer {
         let network = std::fs::File::open(format!("/proc/{network_of}/ns/net")).unwrap();
-        let (requests, (bound, listening)) = (Arc::new(Mutex::new(Vec::new())), mpsc::channel());
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let (bound, listening) = mpsc::channel();
         let log = Arc::clone(&requests);
         let serve = move |mut stream: TcpStream| {
             let request = MockHttpRequest::read(&stream)?;
@@ -73,12 +74,15 @@ impl MockHttpRequest {
     fn read(stream: &TcpStream) -> Option<MockHttpRequest> {
         // The client's machine may vanish without closing the connection.
         stream.set_read_timeout(Some(2 * crate::pair::TIMEOUT)).ok()?;
-        let (mut stream, mut head, mut body) = (BufReader::new(stream), String::new(), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
+        let mut body = String::new();
         while stream.read_line(&mut head).ok()? > 2 {}
         let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
         stream.take(length.unwrap_or(0)).read_to_string(&mut body).ok()?;
         let mut words = head.split(' ').map(str::to_owned);
-        let (method, path) = (words.next()?, words.next()?);
+        let method = words.next()?;
+        let path = words.next()?;
         Some(MockHttpRequest { at: Instant::now(), method, path, head: head.trim_end().to_owned(), body })
     }
 

@@ -94,7 +94,8 @@ fn trial(dice: &mut Dice) -> bool {
     pair.up();
     pair.both().into_iter().for_each(|member| pair.wait_until_healthy(member));
     for _ in 0..=dice.next() % 2 {
-        let (fault, is_repaired) = (PartialFault::draw(dice), !dice.next().is_multiple_of(4));
+        let fault = PartialFault::draw(dice);
+        let is_repaired = !dice.next().is_multiple_of(4);
         println!("{fault:?}, {}", if is_repaired { "repaired" } else { "not repaired" });
         fault.begin(&pair, &witness);
         pair.idle(Duration::from_millis(1000 + dice.next() % 7000)).unwrap();
@@ -106,7 +107,9 @@ fn trial(dice: &mut Dice) -> bool {
         println!("  degraded: {:?}", pair.both().map(|member| member.shown()["troubles"][0].to_string()));
         return false;
     }
-    let (lost, loses_power, from) = (side(dice), dice.next().is_multiple_of(2), Instant::now());
+    let lost = side(dice);
+    let loses_power = dice.next().is_multiple_of(2);
+    let from = Instant::now();
     if loses_power {
         pair.at_mut(lost).power_cut();
     } else {

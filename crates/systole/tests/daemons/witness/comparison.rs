@@ -27,7 +27,8 @@ fn other(peer: ProductKind) -> ComparisonSetup {
         quiet_week: false,
         more_addresses: 0,
     };
-    let (mut products, mut more) = (vec![peer::product(&setup), peer::product(&setup)], Vec::new());
+    let mut products = vec![peer::product(&setup), peer::product(&setup)];
+    let mut more = Vec::new();
     if peer == ProductKind::Pacemaker {
         pi.sh("mkdir /run/corosync-qnetd");
         more.push(pi.node.spawn("qnetd", &["corosync-qnetd", "-f", "-s", "off"]).unwrap());
@@ -87,7 +88,8 @@ fn the_same_faults() {
         }
         pair.idle(if fault == 0 { LASTS } else { 2 * LASTS }).unwrap();
         let gap = pair.prober.look(|seen| seen.longest_gap(from, Instant::now())).length;
-        let (two, holders) = (pair.split_brain_since(from).unwrap(), pair.holders.now().unwrap());
+        let two = pair.split_brain_since(from).unwrap();
+        let holders = pair.holders.now().unwrap();
         println!("{peer:?}, {}: no page {gap:.2?}, split brain {two:.2?}, then held by {holders:?}", FAULTS[fault]);
     };
     for peer in [ProductKind::Systole, ProductKind::Pacemaker, ProductKind::Keepalived] {

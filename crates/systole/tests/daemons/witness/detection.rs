@@ -14,11 +14,13 @@ const FAULTS: [(&str, &str); 2] =
 /// Waits until the standby has received no TCP segment for `pause`, and gives the moment of the last one.
 fn last_answer(pair: &TestPair, pause: Duration) -> Instant {
     let counters = format!("/proc/{}/net/snmp", pair.beta.node.pid().unwrap());
-    let (mut seen, mut at) = (None, Instant::now());
+    let mut seen = None;
+    let mut at = Instant::now();
     pair.wait("a pause between two checks", |_| {
         let tcp = std::fs::read_to_string(&counters)?.lines().rfind(|line| line.starts_with("Tcp:")).map(str::to_owned);
         if seen != tcp {
-            (seen, at) = (tcp, Instant::now());
+            seen = tcp;
+            at = Instant::now();
         }
         Ok(at.elapsed() >= pause)
     });

@@ -34,7 +34,8 @@ fn etcdctl(words: &str) -> String {
 fn start(pi: &TestNode, member: usize) -> LabProcess {
     let peer = |member| format!("http://127.0.0.1:{member}2380");
     let cluster = MEMBERS.map(|member| format!("m{member}={}", peer(member))).join(",");
-    let (client, peer) = (endpoint(member), peer(member));
+    let client = endpoint(member);
+    let peer = peer(member);
     let line = format!(
         "etcd --name m{member} --data-dir /var/etcd/{member} --initial-cluster {cluster} --bcrypt-cost 4 \
          --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --listen-client-urls https://{client} \

@@ -64,12 +64,13 @@ fn splits() {
 #[test]
 #[ignore = "make bench-lab"]
 fn a_thousand_pairs() {
-    let (_alone, place) = (TestPermit::alone(), tempfile::tempdir().unwrap());
+    let _alone = TestPermit::alone();
+    let place = tempfile::tempdir().unwrap();
     let port = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
     let mut nodes = Vec::new();
     for pair in 0..PAIRS {
-        let (directory, secret) =
-            (place.path().join(format!("witness.d/{pair}")), format!("{}{pair:04}", &KEYS[16..76]));
+        let directory = place.path().join(format!("witness.d/{pair}"));
+        let secret = format!("{}{pair:04}", &KEYS[16..76]);
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(
             directory.join("ha.cf"),
@@ -95,7 +96,9 @@ fn a_thousand_pairs() {
         || of("stat").split(' ').skip(13).take(2).map(|ticks| ticks.parse::<f64>().unwrap() / 100.0).sum::<f64>();
     let mut sequence = 1;
     for (keepalive_ms, rounds) in [(2000, 5), (2000, 10), (500, 30), (200, 75)] {
-        let (begun, before, mut answers) = (Instant::now(), busy_s(), 0);
+        let begun = Instant::now();
+        let before = busy_s();
+        let mut answers = 0;
         for turn in 0..rounds * nodes.len() {
             let due = begun + Duration::from_millis(keepalive_ms) * turn as u32 / (2 * PAIRS as u32);
             std::thread::sleep(due.saturating_duration_since(Instant::now()));

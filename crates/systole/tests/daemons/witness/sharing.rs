@@ -23,7 +23,8 @@ fn cluster(disk: &LoopDisk, nodes: [&str; 2]) -> TestPair {
 fn the_lease_of_another_cluster_does_not_prevent_a_failover() {
     LoopDisk::require();
     let disk = LoopDisk::new("/var/nas");
-    let (mut mail, mut shop) = (cluster(&disk, ["mail1", "mail2"]), cluster(&disk, ["alpha", "beta"]));
+    let mut mail = cluster(&disk, ["mail1", "mail2"]);
+    let mut shop = cluster(&disk, ["alpha", "beta"]);
     [&mail, &shop].into_iter().for_each(wait_until_verified);
     let from = mail.beta.power_cut();
     let holds = "cat /var/nas/*/by | grep -q 'mail1 \\(holds\\|takes\\)'";

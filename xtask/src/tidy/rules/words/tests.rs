@@ -17,7 +17,8 @@ fn leftovers_are_found_in_code_also_in_tests() {
 
 #[test]
 fn notes_are_found_in_any_text() {
-    let (fix, unknown) = (["FIX", "ME"].concat(), ["XX", "X"].concat());
+    let fix = ["FIX", "ME"].concat();
+    let unknown = ["XX", "X"].concat();
     assert_eq!(found("a.md", &format!("one\n{fix}: two\n")), ["a.md:2"]);
     assert_eq!(found("a.rs", &format!("// {unknown} three\n")), ["a.rs:1"]);
     assert_eq!(found("a.sh", &format!("mktemp a.{unknown}{unknown}\n")), [""; 0]);
@@ -25,7 +26,8 @@ fn notes_are_found_in_any_text() {
 
 #[test]
 fn paths_of_one_machine_are_found() {
-    let (work, root) = (["/wo", "rk/x"].concat(), ["/ro", "ot/x"].concat());
+    let work = ["/wo", "rk/x"].concat();
+    let root = ["/ro", "ot/x"].concat();
     assert_eq!(found("Makefile", &format!("a = {work}\nb = {root}\n")), ["Makefile:1", "Makefile:2"]);
     assert_eq!(found("a.md", &format!("var{work} ./lab{root}\n")), [""; 0]);
 }

@@ -5,7 +5,8 @@ use crate::{ArpProbeMode, Event, GroupCause, StopCause};
 
 fn world(outside: bool) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.outside) = (ArpProbeMode::On, outside);
+    world.probe = ArpProbeMode::On;
+    world.outside = outside;
     world.settle(secs(121));
     world
 }

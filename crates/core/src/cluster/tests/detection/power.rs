@@ -44,8 +44,9 @@ fn deaths(world: &TestCluster) -> usize {
 #[test]
 fn losing_all_local_carriers_is_no_power_failure_of_the_peer() {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.links, world.host_check) =
-        (ArpProbeMode::On, ["eth0", "eth1"], HostCheckResult::None { witnessed: false });
+    world.probe = ArpProbeMode::On;
+    world.links = ["eth0", "eth1"];
+    world.host_check = HostCheckResult::None { witnessed: false };
     begin(&mut world);
     let heard = |w: &TestCluster| w.core("b").peers[&name("a")].heard.last;
     let before = heard(&world);
@@ -93,7 +94,8 @@ fn a_bad_contact_tells_nothing_on_the_first_day_either() {
 fn a_contact_that_comes_and_goes_tells_nothing_before_it_has_held_for_a_while() {
     let timing = Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap();
     let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
-    (world.probe, world.host_check) = (ArpProbeMode::On, HostCheckResult::Beats);
+    world.probe = ArpProbeMode::On;
+    world.host_check = HostCheckResult::Beats;
     begin(&mut world);
     for power in [PowerSignal::Lost, PowerSignal::On].repeat(3) {
         tell(&mut world, "b", power);
@@ -162,7 +164,8 @@ fn nobody_is_believed_to_have_no_power_without_an_answer() {
 #[test]
 fn group_with_data_waits_for_deadtime() {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.once) = (ArpProbeMode::On, true);
+    world.probe = ArpProbeMode::On;
+    world.once = true;
     begin(&mut world);
     let took = lose_power(&mut world);
     assert_eq!(deaths(&world), 1);
@@ -212,7 +215,8 @@ fn heartbeats_are_faster_after_a_failover() {
 #[test]
 fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_questions() {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.links) = (ArpProbeMode::On, ["eth1", LINKS[1]]);
+    world.probe = ArpProbeMode::On;
+    world.links = ["eth1", LINKS[1]];
     begin(&mut world);
     let before = world.examinations;
     world.power_cut("a");
@@ -240,7 +244,9 @@ fn resumed_node_learns_of_the_failover_immediately() {
 #[test]
 fn a_dark_cable_to_a_living_peer_costs_no_arp_frame() {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.links, world.host_check) = (ArpProbeMode::On, ["eth0", "eth1"], HostCheckResult::Beats);
+    world.probe = ArpProbeMode::On;
+    world.links = ["eth0", "eth1"];
+    world.host_check = HostCheckResult::Beats;
     begin(&mut world);
     let before = (world.probes, world.examinations);
     for node in ["a", "b"] {

@@ -27,7 +27,8 @@ fn named(world: &mut TestCluster, of: &str, peer: &str) -> Vec<PeerProblem> {
 fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
     let mut world = TestCluster::settled(&["a", "b"]);
     for _ in 0..30 {
-        let (link, node) = (LinkName(LINKS[0].into()), name("b"));
+        let link = LinkName(LINKS[0].into());
+        let node = name("b");
         world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: true });
         world.run(millis(2900));
     }
@@ -50,7 +51,8 @@ fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
     world.power_cut("b");
     // Another host keeps sending frames in the name of b.
     for _ in 0..60 {
-        let (link, node) = (LinkName(LINKS[0].into()), name("b"));
+        let link = LinkName(LINKS[0].into());
+        let node = name("b");
         world.input("a", Input::Refused { link, node, why: RejectReason::Key, placed: false });
         world.run(secs(1));
     }

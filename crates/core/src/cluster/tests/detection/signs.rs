@@ -17,7 +17,8 @@ fn world() -> TestCluster {
 /// Returns a pair with its service address on `interface`. Any other interface is a direct cable between the nodes.
 fn with_clients_on(interface: &'static str) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.service) = (ArpProbeMode::On, interface);
+    world.probe = ArpProbeMode::On;
+    world.service = interface;
     world.settle(secs(120));
     world
 }
@@ -153,7 +154,8 @@ fn a_refusal_from_before_the_last_beat_says_nothing() {
 #[test]
 fn of_two_networks_both_have_to_refuse() {
     let mut world = TestCluster::new(&["a", "b"]);
-    (world.probe, world.links) = (ArpProbeMode::On, ["eth0", "eth1"]);
+    world.probe = ArpProbeMode::On;
+    world.links = ["eth0", "eth1"];
     world.boot("a");
     world.boot("b");
     world.run(secs(120));
@@ -179,7 +181,8 @@ fn a_cable_that_flaps_has_a_living_peer_asked_once_a_keepalive() {
 fn hangs(change: impl FnOnce(&mut TestCluster)) -> Duration {
     let mut world =
         TestCluster::with(&["a", "b"], Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap(), Failback::On);
-    (world.probe, world.host_check) = (ArpProbeMode::On, HostCheckResult::Beats);
+    world.probe = ArpProbeMode::On;
+    world.host_check = HostCheckResult::Beats;
     change(&mut world);
     world.settle(secs(5));
     world.stop_process("a", secs(10));

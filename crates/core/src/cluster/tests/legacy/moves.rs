@@ -234,7 +234,8 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
     b.peer_sends(MessageBody::IpRequest { key: key() });
     assert_eq!((b.work(), b.resources()), (vec![], vec![]));
     b.dies();
-    (b.generation, b.number) = (501, 0);
+    b.generation = 501;
+    b.number = 0;
     b.meets();
     b.peer_sends(MessageBody::IpRequest { key: theirs() });
     assert_eq!(b.work(), [(JobKind::Stop, THEIRS)]);

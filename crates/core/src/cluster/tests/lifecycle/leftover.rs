@@ -40,10 +40,10 @@ fn what_the_peer_has_taken_meanwhile_is_never_kept() {
 
 #[test]
 fn alone_it_is_kept_where_nobody_answers_for_the_address_and_given_up_where_somebody_does() {
-    let rival =
+    let conflicting =
         ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0b".into(), serves: Some(true) };
     for (wire, kept) in
-        [(ArpProbeResult::Silent, 1), (rival, 0), (ArpProbeResult::Useless { why: "all is answered".into() }, 0)]
+        [(ArpProbeResult::Silent, 1), (conflicting, 0), (ArpProbeResult::Useless { why: "all is answered".into() }, 0)]
     {
         let mut world = world(ArpProbeMode::On);
         world.power_cut("b");

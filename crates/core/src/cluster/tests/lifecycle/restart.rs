@@ -44,7 +44,8 @@ fn restarting(world: &TestCluster, back: bool) -> usize {
 fn restart_announcement(world: &TestCluster, within_ms: u32, number: u64) -> Message {
     let core = world.core("a");
     let mut beat = core.beat();
-    (beat.version, beat.back_within_ms) = (3, Some(within_ms));
+    beat.version = 3;
+    beat.back_within_ms = Some(within_ms);
     let body = MessageBody::Status {
         state: core.incarnation.state,
         deadtime_ms: None,
@@ -89,7 +90,8 @@ fn replayed_restart_announcement_is_ignored() {
 #[test]
 fn outdated_restart_announcement_is_ignored() {
     let mut world = world();
-    let (late, newer) = (restart_announcement(&world, 60_000, 1), restart_announcement(&world, 0, 2));
+    let late = restart_announcement(&world, 60_000, 1);
+    let newer = restart_announcement(&world, 0, 2);
     let mut newer = newer;
     if let MessageBody::Status { beat: Some(beat), .. } = &mut newer.body {
         Arc::make_mut(beat).back_within_ms = None;

@@ -24,8 +24,9 @@ fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
 fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let a = world.core("a");
-    let (from, generation, number) =
-        (a.settings.me.clone(), Some(a.incarnation.identity.generation), a.sender.last_sequence.0);
+    let from = a.settings.me.clone();
+    let generation = Some(a.incarnation.identity.generation);
+    let number = a.sender.last_sequence.0;
     let b = world.core("b");
     let mut beat = b.peers[&name("a")].incarnation.beat.as_deref().unwrap().clone();
     beat.leaving = true;
@@ -36,7 +37,8 @@ fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
         let beat = Some(std::sync::Arc::new(beat.clone()));
         crate::MessageBody::Status { state: crate::NodeState::Active, deadtime_ms: None, flow_control: true, beat }
     };
-    let (last, later) = (says(1), says(9));
+    let last = says(1);
+    let later = says(9);
     for (ahead, body) in [(5, crate::MessageBody::ShutDone), (2, crate::MessageBody::ShutDone), (3, last), (4, later)] {
         let sequence = Some(crate::Sequence(number + ahead));
         let message =
@@ -52,7 +54,8 @@ fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     let mut world = TestCluster::settled(&["a", "b"]);
     // Send a shutdown notice in the name of a node that keeps running the group.
     let a = world.core("a");
-    let (from, generation) = (a.settings.me.clone(), Some(a.incarnation.identity.generation));
+    let from = a.settings.me.clone();
+    let generation = Some(a.incarnation.identity.generation);
     let sequence = Some(crate::Sequence(a.sender.last_sequence.0 + 1));
     let body = crate::MessageBody::ShutDone;
     let message = crate::Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body };
@@ -96,7 +99,8 @@ fn addresses_are_announced_when_a_stalled_peer_resumes_and_shuts_down() {
     let before = world.announced;
     let b = world.core("b");
     let peer = &b.peers[&name("a")];
-    let (generation, number) = (peer.incarnation.generation, peer.incarnation.window.last().0);
+    let generation = peer.incarnation.generation;
+    let number = peer.incarnation.window.last().0;
     let mut beat = peer.incarnation.beat.as_deref().unwrap().clone();
     beat.leaving = true;
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Stopping);

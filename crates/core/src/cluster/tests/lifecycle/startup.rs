@@ -136,7 +136,8 @@ fn beats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
 fn each_repeated_want_is_answered() {
     let mut world = TestCluster::settled(&["a", "b", "c"]);
     let a = world.core("a");
-    let (generation, number) = (Some(a.incarnation.identity.generation), a.sender.last_sequence.0);
+    let generation = Some(a.incarnation.identity.generation);
+    let number = a.sender.last_sequence.0;
     let newest = |world: &TestCluster| world.core("c").sender.newest_beat.0;
     let mut beat = world.core("c").peers[&name("a")].incarnation.beat.as_deref().unwrap().clone();
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Want);
@@ -173,7 +174,8 @@ fn old_acknowledgement_allows_no_start() {
         beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Idle);
         let beat = Some(std::sync::Arc::new(beat));
         let body = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat };
-        let (generation, sequence) = (Some(crate::Generation(7)), Some(Sequence(number)));
+        let generation = Some(crate::Generation(7));
+        let sequence = Some(Sequence(number));
         let message = Message { from: name("b"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
         world.input("a", Input::Received { link: LinkName(LINKS[0].into()), message });
         assert_eq!(world.here("a"), then);

@@ -72,8 +72,13 @@ impl LegacyFixture {
         let now = Moment::from_ms(1_000_000);
         let found = settings.groups.iter().map(|g| (g.id, GroupCondition::Stopped)).collect();
         let core = Cluster::new(settings, identity, now);
-        let (said, events, remembered, jobs, answered) = (vec![], vec![], vec![], vec![], vec![]);
-        let (generation, number) = (500, 0);
+        let said = vec![];
+        let events = vec![];
+        let remembered = vec![];
+        let jobs = vec![];
+        let answered = vec![];
+        let generation = 500;
+        let number = 0;
         let mut beside =
             LegacyFixture { core, now, wake: now, said, events, jobs, answered, remembered, generation, number };
         for link in LINKS {

@@ -96,7 +96,8 @@ fn how_far_a_peer_was_heard_is_kept_at_the_start_each_1000_messages_and_at_the_e
     assert_eq!(b.remembered, [first.clone(), ("a".to_owned(), 500, 1001)]);
     b.pass(secs(11));
     assert_eq!(b.remembered.last(), Some(&("a".to_owned(), 500, 1013)));
-    (b.generation, b.number) = (501, 0);
+    b.generation = 501;
+    b.number = 0;
     b.peer_sends(status(NodeState::Init));
     assert_eq!(b.remembered.last(), Some(&("a".to_owned(), 501, 1)));
 }
@@ -128,7 +129,8 @@ fn initial_sequence_number_varies_and_fits_a_signed_integer() {
 fn shutdown_notice_waits_for_a_fresh_acknowledgement() {
     let mut b = LegacyFixture::joined();
     b.peer_sends(MessageBody::ShutDone);
-    let (first, last) = (b.core.sender.before_first.0 + 1, b.core.sender.last_sequence.0);
+    let first = b.core.sender.before_first.0 + 1;
+    let last = b.core.sender.last_sequence.0;
     for number in [0, 1, 10, first - 1, last + 1, u64::MAX] {
         b.peer_sends_unsequenced(ack(number));
     }

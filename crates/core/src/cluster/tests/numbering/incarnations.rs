@@ -52,7 +52,8 @@ fn a_quick_restart_is_recognised_after_one_and_a_half_keepalives_with_all_it_sai
     let mut b = LegacyFixture::joined();
     b.pass_beating(5);
     b.answers();
-    (b.generation, b.number) = (501, 0);
+    b.generation = 501;
+    b.number = 0;
     b.pass(millis(300));
     b.peer_sends(status(NodeState::Init));
     b.peer_sends(status(NodeState::Up));
@@ -144,7 +145,8 @@ fn one_frame_far_ahead_shows_too_that_a_silent_peer_is_not_dead() {
 fn new_incarnation_of_a_dead_peer_is_accepted_immediately() {
     let mut b = LegacyFixture::joined();
     b.pass(secs(11));
-    (b.generation, b.number) = (501, 0);
+    b.generation = 501;
+    b.number = 0;
     b.peer_sends(status(NodeState::Init));
     assert_eq!(known(&b), (501, 1));
     assert!(b.core.peers[&name("a")].is_alive());
@@ -190,7 +192,8 @@ fn newest_deferred_heartbeat_is_never_evicted() {
 fn deferred_heartbeats_are_evicted_before_requests() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
-    (b.generation, b.number) = (501, 0);
+    b.generation = 501;
+    b.number = 0;
     let mut question = b.frame(1, MessageBody::ReqNodes);
     question.to = Some(name("b"));
     b.receive(question);

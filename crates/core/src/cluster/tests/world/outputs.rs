@@ -44,7 +44,8 @@ impl TestCluster {
             Output::Exit => self.nodes.get_mut(me).unwrap().core = None,
             Output::Restart { since, lifetime_s } => {
                 let node = self.nodes.get_mut(me).unwrap();
-                (node.core, node.lasts) = (None, Some(lifetime_s));
+                node.core = None;
+                node.lasts = Some(lifetime_s);
                 node.left_until = Some(since + secs(lifetime_s.into()));
             }
             Output::PersistGaps { node, observed } => {
@@ -61,9 +62,9 @@ impl TestCluster {
                 self.push(now + millis(span_ms), QueuedEvent::Probed { node: me.clone(), generation, group });
             }
             Output::Question(NetworkRequest::CheckHost { node, span_ms }) => {
-                let pulse = self.host_check;
+                let host_probe = self.host_check;
                 self.examinations += 1;
-                self.push(now + millis(span_ms), QueuedEvent::Examined { by: me.clone(), node, result: pulse });
+                self.push(now + millis(span_ms), QueuedEvent::Examined { by: me.clone(), node, result: host_probe });
             }
             Output::Question(NetworkRequest::LookOutside { interfaces }) => {
                 let looks = &mut self.nodes.get_mut(me).unwrap().looks;

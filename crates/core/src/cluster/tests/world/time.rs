@@ -87,8 +87,8 @@ impl TestCluster {
                         self.give(&node, Input::Reply(NetworkResponse::Probed { group, wire }));
                     }
                 }
-                QueuedEvent::Examined { by, node, result: pulse } => {
-                    self.give(&by, Input::Reply(NetworkResponse::HostChecked { node, result: pulse }));
+                QueuedEvent::Examined { by, node, result: host_probe } => {
+                    self.give(&by, Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }));
                 }
                 QueuedEvent::Looked { by } => self.look_around(by),
                 _ => {}
@@ -244,7 +244,10 @@ pub fn as_first_version(message: &Message, speaker: &Cluster) -> Message {
     let mut message = message.clone();
     if let MessageBody::Status { beat: Some(beat), .. } = &mut message.body {
         let beat = Arc::make_mut(beat);
-        (beat.version, beat.back_within_ms, beat.waits, beat.maintenance) = (1, None, Vec::new(), None);
+        beat.version = 1;
+        beat.back_within_ms = None;
+        beat.waits = Vec::new();
+        beat.maintenance = None;
         for hears in &mut beat.acks {
             hears.sequence = hears.sequence.max(speaker.peers[&hears.node].incarnation.window.last());
         }

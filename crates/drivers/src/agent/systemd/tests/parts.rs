@@ -98,12 +98,12 @@ impl SystemdFixture {
     }
 
     /// Starts monitoring a unit, and returns after the first report.
-    async fn watch(&self, unit: Arc<SystemdUnit>, patience: Duration) -> MonitoredUnit {
+    async fn watch(&self, unit: Arc<SystemdUnit>, timeout: Duration) -> MonitoredUnit {
         let told = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&told);
         let end = tokio::spawn(async move {
             let tell = move |what| noted.lock().unwrap().push(what);
-            unit.wait_for_exit(patience, &tell).await
+            unit.wait_for_exit(timeout, &tell).await
         });
         let watched = MonitoredUnit { told, end };
         until("the watch begins", || !watched.told.lock().unwrap().is_empty() || watched.end.is_finished()).await;

@@ -40,7 +40,9 @@ fn a_lease_that_is_not_renewed_ends() {
 
 #[test]
 fn maintenance_extends_what_was_granted() {
-    let (mut leases, specs, until_ns) = (granted(3000), [spec("192.0.2.7")], monotonic_ns() + 600 * SECOND_NS);
+    let mut leases = granted(3000);
+    let specs = [spec("192.0.2.7")];
+    let until_ns = monotonic_ns() + 600 * SECOND_NS;
     leases.extend(&specs, until_ns);
     assert_eq!(state(&leases), (true, Some(600)));
     leases.extend(&[], 0);

@@ -21,7 +21,8 @@ fn news(book: &mut ConflictTracker, now: Instant) -> Vec<(String, bool)> {
 
 #[test]
 fn a_claim_is_answered_at_once_and_then_not_more_than_once_in_ten_seconds() {
-    let (mut book, start) = (ConflictTracker::default(), Instant::now());
+    let mut book = ConflictTracker::default();
+    let start = Instant::now();
     let at = |ms| start + Duration::from_millis(ms);
     let answered: Vec<u64> = (0..300).map(|n| n * 100).filter(|ms| book.record(ip(7), MAC, 0, at(*ms))).collect();
     assert_eq!(answered, [0, 10_000, 20_000]);
@@ -32,7 +33,8 @@ fn a_claim_is_answered_at_once_and_then_not_more_than_once_in_ten_seconds() {
 
 #[test]
 fn conflict_is_reported_at_its_start_and_end() {
-    let (mut book, start) = (ConflictTracker::default(), Instant::now());
+    let mut book = ConflictTracker::default();
+    let start = Instant::now();
     let at = |s| start + Duration::from_secs(s);
     book.record(ip(7), MAC, 0, at(0));
     assert_eq!(news(&mut book, at(0)), []);
@@ -56,7 +58,8 @@ fn conflict_is_reported_at_its_start_and_end() {
 
 #[test]
 fn a_peer_that_wakes_and_lets_go_is_no_address_conflict() {
-    let (mut book, start) = (ConflictTracker::default(), Instant::now());
+    let mut book = ConflictTracker::default();
+    let start = Instant::now();
     for woke in [start, start + Duration::from_secs(20)] {
         book.record(ip(7), MAC, 0, woke);
         book.record(ip(7), MAC, 0, woke + Duration::from_millis(50));
@@ -68,7 +71,8 @@ fn a_peer_that_wakes_and_lets_go_is_no_address_conflict() {
 
 #[test]
 fn arp_proxy_is_reported_but_is_no_conflict() {
-    let (mut book, start) = (ConflictTracker::default(), Instant::now());
+    let mut book = ConflictTracker::default();
+    let start = Instant::now();
     let at = |s| start + Duration::from_secs(s);
     book.record(ip(7), MAC, 3, at(0));
     book.suspects.record(MAC, ip(100), at(0));
@@ -86,7 +90,8 @@ fn arp_proxy_is_reported_but_is_no_conflict() {
 
 #[test]
 fn what_is_not_held_any_more_is_forgotten_and_nothing_grows_without_end() {
-    let (mut book, now) = (ConflictTracker::default(), Instant::now());
+    let mut book = ConflictTracker::default();
+    let now = Instant::now();
     for n in 0..1000_u32 {
         let [.., a, b] = n.to_be_bytes();
         book.record(ip(7), [2, 0, 0, 0, a, b], 0, now);

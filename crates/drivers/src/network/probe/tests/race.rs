@@ -73,7 +73,8 @@ fn second(
 ) -> usize {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
         let _time = VirtualTime::in_lockstep(clock);
-        let (mut machine, mut questions) = (RacingNode::new(groups, "right"), 0);
+        let mut machine = RacingNode::new(groups, "right");
+        let mut questions = 0;
         let first = machine.groups[0][0].ip;
         both.wait().await;
         until("questions of the first one", || {
@@ -99,7 +100,8 @@ fn taken(groups: u8, heard: usize, first: bool, stall: Duration) -> [usize; 2] {
         let other = FarHost::with(&["10.9.0.2/24"]);
         other.run(DROP_UNNAMED);
         let network = std::fs::File::open(format!("/proc/{}/ns/net", other.0.id())).unwrap();
-        let ([our_clock, their_clock], both) = (lockstep(), Arc::new(Barrier::new(2)));
+        let [our_clock, their_clock] = lockstep();
+        let both = Arc::new(Barrier::new(2));
         let their_both = Arc::clone(&both);
         let later = std::thread::spawn(move || {
             move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network)).unwrap();

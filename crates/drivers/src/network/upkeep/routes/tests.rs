@@ -54,7 +54,9 @@ fn the_route_to_the_neighbours_of_a_held_address_is_put_back_and_counted() {
         veth_pair();
         // The second address is alone in its subnet, so the kernel created the route with it.
         for word in ["10.9.0.7/24/left", "10.8.0.7/24/left"] {
-            let ((network, mut reports), specs, mut routes) = (node(None), [spec(word)], RouteMonitor::default());
+            let (network, mut reports) = node(None);
+            let specs = [spec(word)];
+            let mut routes = RouteMonitor::default();
             network.take(&specs).await.unwrap();
             let now = Instant::now();
             let mut check = || routes.check(&mut network.addresses.lock(), now);
@@ -96,8 +98,9 @@ fn what_cannot_be_put_back_is_named_once_and_what_never_was_there_is_left_so() {
         veth_pair();
         ip("addr flush dev left");
         ip("addr add 10.9.0.1/24 brd + dev left noprefixroute");
-        let ((network, mut reports), specs, mut routes) =
-            (node(None), [spec("10.9.0.7/24/left")], RouteMonitor::default());
+        let (network, mut reports) = node(None);
+        let specs = [spec("10.9.0.7/24/left")];
+        let mut routes = RouteMonitor::default();
         network.take(&specs).await.unwrap();
         let now = Instant::now();
         let mut check = || routes.check(&mut network.addresses.lock(), now);

@@ -189,7 +189,8 @@ fn word(groups: &[(&str, ClaimState)], peer: NodeState) -> &'static str {
 #[test]
 fn rscstatus_reflects_the_running_groups() {
     use ClaimState::{Blocked, Idle, Running, Starting, Stopping, Want};
-    let (well, dead) = (NodeState::Active, NodeState::Dead);
+    let well = NodeState::Active;
+    let dead = NodeState::Dead;
     for (groups, peer, wanted) in [
         (&[("a", Running), ("b", Idle)][..], well, "local"),
         (&[("a", Idle), ("b", Running)], well, "foreign"),

@@ -26,7 +26,8 @@ pub fn next(within: Duration) -> Option<KeyAction> {
 
 /// Reads one byte. A closed terminal reads as Ctrl-D.
 fn byte(within: Duration) -> Option<u8> {
-    let (input, mut byte) = (stdin(), [CTRL_D]);
+    let input = stdin();
+    let mut byte = [CTRL_D];
     let ready = poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&Timespec::try_from(within).ok()?)).ok()?;
     (ready > 0).then(|| rustix::io::read(&input, &mut byte).map_or(CTRL_D, |_| byte[0]))
 }

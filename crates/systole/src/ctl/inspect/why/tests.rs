@@ -108,7 +108,8 @@ fn programs_get_the_newest_decision_first_and_times_from_its_first_stage() {
 fn what_does_not_run_here_says_why() {
     let mut picture = status();
     let group = &mut picture.groups[0];
-    (group.here, group.owners) = (ClaimState::Idle, vec![NodeName::new("beta").unwrap()]);
+    group.here = ClaimState::Idle;
+    group.owners = vec![NodeName::new("beta").unwrap()];
     group.why = "asked for by the operator, to beta".into();
     let text = page(&picture, 0, &[(&picture.groups[0], None)], &[]);
     let said = "runs on beta. Inactive on alpha for 2 h 5 min: asked for by the operator, to beta.\n";

@@ -40,7 +40,8 @@ pub fn group(
     let period = group.period.as_ref().filter(|period| period.on.as_ref() == Some(me) || !group.here.is_held());
     let why =
         if is_unready_standby(group, findings) { "this node is the standby, but is not ready" } else { &group.why };
-    let (why, since) = (clean(why, LONG), span(period.map_or(0, |period| period.for_ms).max(group.since_ms)));
+    let why = clean(why, LONG);
+    let since = span(period.map_or(0, |period| period.for_ms).max(group.since_ms));
     let others: Vec<&str> = group.owners.iter().filter(|owner| *owner != me).map(|owner| owner.as_str()).collect();
     let _ = match (group.here, others.as_slice()) {
         (ClaimState::Running, _) => writeln!(out, "{key} runs here, on {me} (for {since}): {why}."),
@@ -117,7 +118,8 @@ fn write_decision(out: &mut String, record: &DecisionRecord, group: &GroupStatus
         None => writeln!(out, "  This is still in progress."),
     };
     let stages = record.in_order();
-    let (first, mut before) = (stages.first().map_or(0, |stage| stage.at_ns), None);
+    let first = stages.first().map_or(0, |stage| stage.at_ns);
+    let mut before = None;
     for stage in stages {
         let step = before.replace(stage.at_ns).map_or_else(String::new, |at| format!("+{:.1}", ms(stage.at_ns - at)));
         let _ = writeln!(out, "  {:>10.1} ms {step:>10}  {}", ms(stage.at_ns - first), describe_stage(stage, record));

@@ -105,7 +105,8 @@ impl DrillRun<'_> {
 
     /// Waits for the previously active node to probe the service. Returns the reason if the probe fails.
     fn unreachable(&mut self, step: &DrillStep) -> Option<String> {
-        let (mut deadline, mut refusal) = (Instant::now() + PROBED_WITHIN, None);
+        let mut deadline = Instant::now() + PROBED_WITHIN;
+        let mut refusal = None;
         let outcome = |address: ProbedAddress| match address.active {
             Some(node) if node == step.to => address.outcome,
             _ => ProbeOutcome::Pending,
@@ -127,7 +128,8 @@ impl DrillRun<'_> {
                 }
                 Some(ProbeOutcome::Unreachable(why)) => return Some(clean(&why, 1000)),
                 Some(ProbeOutcome::NotOpenYet(why)) => {
-                    (deadline, refusal) = (Instant::now() + PROBED_WITHIN, Some(clean(&why, 1000)));
+                    deadline = Instant::now() + PROBED_WITHIN;
+                    refusal = Some(clean(&why, 1000));
                 }
                 // The daemon has counted the start as failed.
                 Some(ProbeOutcome::Pending) if refusal.is_some() => return refusal,
@@ -154,7 +156,8 @@ impl DrillRun<'_> {
                 Err(why) => why,
             };
             if begun.elapsed() >= BACK_WITHIN {
-                let (group, node) = (quoted(name), &back.node);
+                let group = quoted(name);
+                let node = &back.node;
                 let _ = book.clear();
                 return Err(anyhow!(
                     "cannot move {name} back to {node}: {why}; fix that, then run: systole move {group} {node}"

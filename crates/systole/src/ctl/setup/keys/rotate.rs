@@ -196,7 +196,8 @@ fn is_there(node: &NodeStatus) -> bool {
 
 /// Returns the reason why a node has not reached `step`, or `None` if it has.
 fn behind(node: &NodeStatus, new: KeyId, step: RotationStep) -> Option<String> {
-    let (name, reached) = (&node.name, node.keys.and_then(|keys| RotationStep::of(keys, new)));
+    let name = &node.name;
+    let reached = node.keys.and_then(|keys| RotationStep::of(keys, new));
     Some(match reached {
         _ if !is_there(node) => format!("{name} and this node cannot reach each other"),
         Some(reached) if reached >= step => return None,

@@ -22,7 +22,10 @@ pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> R
         "Rebuilding {}. The rebuild continues if you press Ctrl-C; `systole status` shows the progress.",
         replica.script.word
     );
-    let (mut has_begun, mut failures, mut shown, mut progressed) = (false, 0, None, Instant::now());
+    let mut has_begun = false;
+    let mut failures = 0;
+    let mut shown = None;
+    let mut progressed = Instant::now();
     loop {
         std::thread::sleep(POLL);
         let now = match standby_status(replica, paths) {

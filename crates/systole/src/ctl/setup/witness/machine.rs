@@ -47,7 +47,9 @@ fn node(WitnessedNode { node, last_beat_ms, rule, out }: &WitnessedNode) -> Stri
 
 /// Checks the configuration of each cluster. Exits with 2 if there are errors.
 pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
-    let (mut text, mut errors, mut duties) = (String::new(), 0, Vec::<WitnessedCluster>::new());
+    let mut text = String::new();
+    let mut errors = 0;
+    let mut duties = Vec::<WitnessedCluster>::new();
     for (directory, read) in PairConfigs::below(paths.config()).changes() {
         match read {
             Some(Ok(duty)) if duties.iter().any(|other| other.conflicts_with(&duty)) => {

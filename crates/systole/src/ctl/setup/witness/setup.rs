@@ -169,7 +169,8 @@ fn save_etcd_password(directory: &Path) -> Result<()> {
 fn save_secret(directory: &Path, name: &str, secret: Option<String>, missing: &str) -> Result<()> {
     let path = directory.join(name);
     let Some(secret) = secret else { return if path.exists() { Ok(()) } else { Err(anyhow!("{missing}")) } };
-    let (user, group) = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
+    let user = rustix::process::geteuid().as_raw();
+    let group = rustix::process::getegid().as_raw();
     let store = StateStore::new(DiskDirectory::new(directory).owned_by(user, group, 0o600), WriterProcess::Command);
     store
         .replace(name, format!("{secret}\n").as_bytes())
@@ -190,7 +191,8 @@ fn read_secret(prompts: [&str; 2]) -> Result<Vec<u8>> {
 }
 
 fn prompt([name, secret]: [&str; 2]) -> std::io::Result<String> {
-    let (mut lines, shown) = (String::new(), tcgetattr(stdin())?);
+    let mut lines = String::new();
+    let shown = tcgetattr(stdin())?;
     eprint!("{name}: ");
     stdin().read_line(&mut lines)?;
     let mut hidden = shown.clone();

@@ -22,10 +22,10 @@ fn pair_with_witness() -> StatusReport {
         out: None,
         trouble: None,
     };
-    let voices = vec![voter("beta", false), voter("pi", true)];
+    let quorum = vec![voter("beta", false), voter("pi", true)];
     status.quorum = Some(QuorumStatus {
         rule: QuorumRule::Majority,
-        voters: voices,
+        voters: quorum,
         lease_ms: None,
         quorum_lost: false,
         vouched: false,

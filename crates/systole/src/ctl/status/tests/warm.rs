@@ -10,7 +10,8 @@ fn where_a_service_is_warm_is_on_the_page_and_so_is_a_failed_stop_of_another_nod
     assert!(text.contains("\n    warm services: alpha: active, beta: not ready\n"), "{text}");
     let beta = NodeName::new("beta").unwrap();
     picture.groups[0].owners = vec![beta.clone()];
-    (picture.groups[0].blocked_on, picture.groups[0].here) = (vec![beta], ClaimState::Idle);
+    picture.groups[0].blocked_on = vec![beta];
+    picture.groups[0].here = ClaimState::Idle;
     let text = page(&picture, 12, &[], None, false);
     assert!(text.contains("  a stop failed on beta  ") && !text.contains("  on beta  "), "{text}");
 }

@@ -25,12 +25,14 @@ fn scrape(story: AlertTimeline, pair: usize, node: usize, now: u64) -> String {
     let mut status = samples::status();
     let names = ["a", "b"].map(|name| NodeName::new(&format!("{name}{pair}")).unwrap());
     for (at, one) in status.nodes.iter_mut().enumerate() {
-        (one.name, one.me) = (names[at].clone(), at == node);
+        one.name = names[at].clone();
+        one.me = at == node;
     }
     status.node = names[node].clone();
     let serves = [now < story.until, now >= story.from];
     let owner = [node, 1 - node].into_iter().find(|at| serves[*at]);
-    let (group, since) = (&mut status.groups[0], owner.map_or(story.until, |at| [0, story.from][at]));
+    let group = &mut status.groups[0];
+    let since = owner.map_or(story.until, |at| [0, story.from][at]);
     group.owners = owner.iter().map(|at| names[*at].clone()).collect();
     group.here = if serves[node] { ClaimState::Running } else { ClaimState::Idle };
     // The daemon answers later than Prometheus stamps the sample.
@@ -46,7 +48,8 @@ fn series(story: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<
         for (step, now) in
             (0..END / STEP).map(|step| step * STEP).enumerate().filter(|(_, now)| now % interval == first)
         {
-            let (answers, text) = (now < story.silent[node], scrape(story, pair, node, now));
+            let answers = now < story.silent[node];
+            let text = scrape(story, pair, node, now);
             let wanted = |line: &&str| {
                 ["systole_group_down", "systole_group_held", "systole_node_info"]
                     .iter()
@@ -67,7 +70,8 @@ fn series(story: AlertTimeline, pair: usize, interval: u64, offset: u64) -> Vec<
 /// Builds a test that runs each timeline at every scrape interval and phase, next to a healthy pair. Only `alerts` may
 /// fire; each has its name, its count per pair, and its delay after the latest fault.
 fn test(name: &str, stories: &[fn(u64) -> AlertTimeline], alerts: &[(&str, usize, u64)]) -> Value {
-    let (mut input, mut pairs) = (series(AlertTimeline { until: END, from: END, silent: [END; 2] }, 0, 15, 5), 0);
+    let mut input = series(AlertTimeline { until: END, from: END, silent: [END; 2] }, 0, 15, 5);
+    let mut pairs = 0;
     for interval in [15, 30, 60] {
         let moments = || (0..interval / STEP).map(|step| step * STEP);
         for (offset, moment) in moments().step_by(2).flat_map(|offset| moments().map(move |moment| (offset, moment))) {

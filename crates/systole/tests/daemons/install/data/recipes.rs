@@ -129,7 +129,8 @@ fn the_newest_version_passes_the_basic_story() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipes_for_administration_work() {
-    let (version, room) = (debian_version(), ManualLab::new());
+    let version = debian_version();
+    let room = ManualLab::new();
     let [alpha, beta] = installed(&room, version);
     set_up(&room, [alpha, beta], false);
     let follow = |heading| room.type_blocks(&recipe(heading, version));
@@ -190,7 +191,8 @@ fn the_recipes_for_administration_work() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_restore_works() {
-    let (version, room) = (debian_version(), ManualLab::new());
+    let version = debian_version();
+    let room = ManualLab::new();
     let [alpha, beta] = installed(&room, version);
     set_up(&room, [alpha, beta], false);
     room.type_blocks(&recipe("Back up", version));
@@ -208,7 +210,8 @@ fn the_recipe_for_a_restore_works() {
 #[test]
 #[ignore = "make test-postgresql"]
 fn the_recipe_for_a_major_upgrade_works() {
-    let (version, room) = (debian_version(), ManualLab::new());
+    let version = debian_version();
+    let room = ManualLab::new();
     set_up(&room, installed(&room, version), false);
     let [alpha, beta] = PostgresNode::both(&room.machines, 18);
     for node in [alpha, beta] {
@@ -231,7 +234,8 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     let object = format!("{SCRIPT_RELEASE}:packaging/resource.d/postgresql-replica");
     let script = Command::new("git").args(["-C", env!("CARGO_MANIFEST_DIR"), "show", &object]).output().unwrap();
     assert!(script.status.success(), "{script:?}");
-    let (version, room) = (debian_version(), ManualLab::new());
+    let version = debian_version();
+    let room = ManualLab::new();
     let [alpha, beta] = installed(&room, version);
     for machine in &room.machines {
         std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
@@ -244,7 +248,8 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     }
     alpha.serves("a", "a alpha");
     let directory = || alpha.sh("stat -c %i $DATA");
-    let (before, server) = (directory(), alpha.sh("postmaster"));
+    let before = directory();
+    let server = alpha.sh("postmaster");
 
     // The old daemon runs the new driver until it is restarted.
     alpha.sh("dpkg -i systole.deb");

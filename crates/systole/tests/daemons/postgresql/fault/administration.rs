@@ -59,7 +59,8 @@ impl AdminAction {
                 format!("pg_createcluster -d /var/tmp/second {} second -- --no-sync", version())
             }
             AdminAction::ChangeMaxConnections => {
-                let (file, restart) = (settings_file("limits"), cluster("restart"));
+                let file = settings_file("limits");
+                let restart = cluster("restart");
                 format!("rm {file} 2>/dev/null || echo 'max_connections = 50' >{file}; {restart}")
             }
             AdminAction::TypoInSettings => format!("echo 'work_men = 8MB' >{}", settings_file("typo")),
