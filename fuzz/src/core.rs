@@ -8,7 +8,8 @@ mod invariants;
 
 use arbitrary::{Result, Unstructured};
 use std::time::Duration;
-use systole_core::{Answer, Ask, AskId, Cluster, Input, Moment, Output};
+use systole_types::{Input, Moment, Output};
+use systole_core::{Answer, Ask, AskId, Cluster};
 use invariants::{OutputChecker};
 
 /// The maximum number of steps per run: enough for startup, conflicts and shutdown.

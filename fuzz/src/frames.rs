@@ -83,7 +83,7 @@ fn forms(frame: &Verified<Frame>) {
     assert!(again.get().payload().eq(payload.iter().copied()));
 }
 
-fn says(said: Verified<(systole_core::Message, message::Stamp)>, proof: Proof) {
+fn says(said: Verified<(systole_types::Message, message::Stamp)>, proof: Proof) {
     assert_eq!(said.proof(), proof);
     let (message, stamp) = said.into_inner();
     let frame = match message::encode(&message, &stamp) {

@@ -5,7 +5,8 @@
 use crate::frames::keys;
 use crate::written_len;
 use std::sync::LazyLock;
-use systole_core::{Beat, Body, Generation, Hears, Message, NodeName, NodeState, Sequence};
+use systole_types::{Beat, Generation, Message, NodeName, NodeState, Sequence};
+use systole_core::{Body, Hears};
 use systole_wire::sealed::{Header, seal, sender};
 use systole_wire::{Keys, Method, Session, Stamp};
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use systole_core::{ClusterSettings, GroupId, LinkName, NodeName};
+use systole_types::{ClusterSettings, GroupId, LinkName, NodeName};
 
 /// The whole configuration except the keys. The heart process sends it to the hands process as JSON, so that both use
 /// the same version.

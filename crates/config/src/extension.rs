@@ -23,7 +23,7 @@ use crate::syntax::words::{SourceWord, Spanned};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
-use systole_core::{ArpProbeMode, FastDead, RetryLimit};
+use systole_types::{ArpProbeMode, FastDead, RetryLimit};
 use table::SettingScope;
 
 /// A parsed `#@` setting of haresources. It applies to the preceding group.

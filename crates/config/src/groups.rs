@@ -27,7 +27,7 @@ use crate::suggest::nearest;
 use crate::syntax::words::Spanned;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use systole_core::{ArpProbeMode, GroupId, GroupSettings, NodeName};
+use systole_types::{ArpProbeMode, GroupId, GroupSettings, NodeName};
 
 /// The maximum number of groups whose claims fit into a heartbeat.
 const GROUPS_MAX: usize = 1024;

@@ -25,7 +25,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_core::{ArpProbeMode, Failback, FastDead, NodeName};
+use systole_types::{ArpProbeMode, Failback, FastDead, NodeName};
 
 pub(crate) const LINE_END_MISSING: &str = "line-end-missing";
 

@@ -15,7 +15,7 @@ use crate::syntax::words::{SourceLine, SourceWord, Spanned, blank, lines, words}
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
-use systole_core::{NodeName, RetryLimit};
+use systole_types::{NodeName, RetryLimit};
 
 /// Longest physical line in bytes; a longer group is continued with `\`.
 const LINE_MAX: usize = 16 * 1024;

@@ -6,7 +6,7 @@ use crate::configuration::LinkConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
-use systole_core::LinkName;
+use systole_types::LinkName;
 
 /// Facts about this host. An empty list of interfaces, ttys or users means "unknown", and disables the related checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use crate::checks::serial_speed::keeps_up;
 use crate::configuration::{Configuration, LinkConfig, Resource, ResourceGroup};
 use crate::groups::storage;
 use crate::service_options::StopFail;
-use systole_core::level::{GroupSafeguards, Safeguards, StorageKind};
-use systole_core::{ArpProbeMode, GroupSettings, LinkName};
+use systole_types::level::{GroupSafeguards, Safeguards, StorageKind};
+use systole_types::{ArpProbeMode, GroupSettings, LinkName};
 
 pub use text::{because, fault, line, means};
 

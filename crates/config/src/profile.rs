@@ -10,7 +10,7 @@ use crate::syntax::words::Spanned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use systole_core::{LinkName, Timing};
+use systole_types::{LinkName, Timing};
 
 /// A preset of timeouts. Explicit directives override it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

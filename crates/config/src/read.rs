@@ -16,7 +16,7 @@ use crate::{fence, fix, haresources, profile};
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use systole_core::{ArpProbeMode, ClusterSettings, Failback, FormerReading, GroupId, GroupSettings, NodeName, Timing};
+use systole_types::{ArpProbeMode, ClusterSettings, Failback, FormerReading, GroupId, GroupSettings, NodeName, Timing};
 
 /// The maximum number of nodes.
 const NODES_MAX: usize = 16;

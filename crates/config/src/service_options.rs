@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_core::RetryLimit;
+use systole_types::RetryLimit;
 
 /// The options of one resource, or the defaults from ha.cf. Unset options are `None`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

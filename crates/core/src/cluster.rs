@@ -4,15 +4,10 @@
 
 mod output_queue;
 
-use crate::api::input::Input;
-use crate::api::network::NetworkResponse;
-use crate::api::output::{Event, Output};
+use crate::clock::CoreClock;
 use crate::cluster::output_queue::OutputQueue;
 use crate::group::ManagedGroup;
-use crate::guard::Guard;
 use crate::legacy::LegacyState;
-use crate::message::NodeState;
-use crate::names::{Generation, GroupId, NodeName, Sequence};
 use crate::node::requests::OperatorRequests;
 use crate::node::{
     HeartbeatSender, LifecycleStage, LocalIncarnation, LocalNetwork, MaintenanceState, NodeIdentity, PingNodes,
@@ -20,14 +15,19 @@ use crate::node::{
 };
 use crate::peer::{Peer, PeerProtocol};
 use crate::quorum::QuorumState;
-use crate::quorum::vote::NodeIndex;
 use crate::replica::{GrantPersistence, LocalReplica};
-use crate::settings::ClusterSettings;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
-use crate::util::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_guard::Guard;
+use systole_types::api::input::Input;
+use systole_types::api::network::NetworkResponse;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::NodeState;
+use systole_types::names::{Generation, GroupId, NodeName, Sequence};
+use systole_types::settings::ClusterSettings;
+use systole_types::time::Moment;
+use systole_types::util::small_map::SmallMap;
+use systole_types::vote::NodeIndex;
 
 /// One node's view of the cluster, and the state machine that makes its decisions.
 ///

@@ -29,20 +29,20 @@ pub(crate) use state::{
 };
 pub(crate) use stop_reason::StopReason;
 
-use crate::api::decision::GroupDecision;
-use crate::api::job::{JobId, JobKind};
-use crate::message::beat::{Beat, Claim, ClaimState, Fitness};
-use crate::names::{NodeName, Sequence};
 use crate::replica::LocalReplica;
-use crate::settings::GroupSettings;
-use crate::time::Moment;
-use crate::util::repeat_filter::RepeatFilter;
 use crashes::CrashHistory;
 use leader::LeaderCheckState;
 use reachability::history::ReachabilityHistory;
 use recovery::history::FailureHistory;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use systole_types::api::decision::GroupDecision;
+use systole_types::api::job::{JobId, JobKind};
+use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
+use systole_types::names::{NodeName, Sequence};
+use systole_types::settings::GroupSettings;
+use systole_types::time::Moment;
+use systole_types::util::repeat_filter::RepeatFilter;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ManagedGroup {

@@ -16,13 +16,13 @@ pub(crate) use halves::ResourceHalves;
 use standby::HandoverRefusal;
 pub(crate) use standby::{HandoverStep, LegacyHandover};
 
-use crate::message::{LegacyGroupSet, MessageBody};
-use crate::names::{Generation, GroupId, Sequence};
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
+use crate::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::message::{LegacyGroupSet, MessageBody};
+use systole_types::names::{Generation, GroupId, Sequence};
+use systole_types::time::Moment;
 
 /// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
 pub(crate) const LEGACY_TIMEOUT: Duration = Duration::from_secs(10);

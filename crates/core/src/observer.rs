@@ -7,19 +7,19 @@ mod network;
 mod quorum;
 mod uptime;
 
-use crate::api::network::{ArpProbeProgress, ArpProbeResult};
-use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::GroupState;
-use crate::message::Message;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::{Generation, GroupId, NodeName};
 use crate::peer::{Peer, PeerPresence};
-use crate::status::{ClusterStatus, KeyUse, PartitionStatus, StartDelay, UptimePeriod};
-use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
+use systole_types::api::output::Event;
+use systole_types::message::Message;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::{Generation, GroupId, NodeName};
+use systole_types::status::{ClusterStatus, KeyUse, PartitionStatus, StartDelay, UptimePeriod};
+use systole_types::time::{Moment, ms};
 use uptime::{RunEnd, UptimeTracker};
 
 /// Maximum number of uptime periods per heartbeat, which must fit on a serial link. Further groups are sent in

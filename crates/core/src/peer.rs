@@ -6,14 +6,12 @@ mod candidate;
 mod conditions;
 mod detection;
 mod failed_stops;
-pub(crate) mod fastdead;
 mod fence_state;
 mod fencing;
 mod freshness;
 mod gaps;
 mod host_probe;
 mod incarnation;
-pub(crate) mod probe_schedule;
 mod proof;
 pub(crate) mod receive;
 mod rejected;
@@ -27,26 +25,25 @@ pub(crate) use detection::dead_timeout;
 pub(crate) use fence_state::FenceProgress;
 pub(crate) use incarnation::{LivenessProof, PeerIncarnation, PeerProtocol};
 pub(crate) use rejected::{RejectedMessages, RejectionStreak};
-pub(crate) use signs::is_serial;
 pub(crate) use silence::{
     HeartbeatRequests, HostCheckState, HostProbeState, LinkCarrierLoss, PeerLink, PeerLinks, ProbeOutage, SilenceTimer,
 };
 pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
-use crate::api::decision::SilenceTimeline;
-use crate::message::NodeState;
-use crate::message::beat::{Claim, ClaimState, Fitness};
-use crate::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use crate::node::NodeIdentity;
-use crate::settings::timing::Timing;
-use crate::status::TimeoutReason;
-use crate::time::Moment;
 use failed_stops::FailedStops;
 use fence_state::PeerFencing;
 use gaps::GapTracker;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::api::decision::SilenceTimeline;
+use systole_types::message::NodeState;
+use systole_types::message::beat::{Claim, ClaimState, Fitness};
+use systole_types::names::{Generation, GroupId, LinkName, NodeName, Sequence};
+use systole_types::settings::timing::Timing;
+use systole_types::status::TimeoutReason;
+use systole_types::time::Moment;
 
 /// A daemon restart that the peer has announced. Its groups do not fail over until the deadline.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

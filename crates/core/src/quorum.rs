@@ -15,24 +15,21 @@ mod report;
 mod store_requests;
 mod store_view;
 mod transitions;
-pub mod vote;
 pub(crate) mod witness;
 
-use crate::names::{GroupId, Sequence};
-use crate::quorum::vote::{NodeIndex, QuorumRecord, Vote};
-use crate::settings::timing::Timing;
-use crate::time::Moment;
 use ballot::Ballot;
 use challenge::state::ChallengeState;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
 use store_view::StoreView;
+use systole_types::names::{GroupId, Sequence};
+use systole_types::settings::timing::Timing;
+use systole_types::time::Moment;
+use systole_types::vote::{NodeIndex, QuorumRecord, Vote};
 
 /// How many sent heartbeats are remembered. This exceeds the number sent during the slowest round trip.
 const SENT_HISTORY_MAX: usize = 128;
-/// The kernel counts address lifetimes in whole seconds, so an address may expire up to this much early.
-const ROUNDING: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct QuorumState {
@@ -169,32 +166,5 @@ impl QuorumState {
 
     fn sent_at(&self, number: Sequence) -> Option<Moment> {
         self.sent.iter().rev().find(|(said, _)| *said == number).map(|(_, at)| *at)
-    }
-}
-
-impl Timing {
-    /// How long an acknowledged heartbeat allows a node to stay active. The rest of deadtime covers clock drift and
-    /// removing the addresses.
-    pub fn lease(&self) -> Duration {
-        let lifetime = Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into());
-        let least = (self.keepalive() * 3).max(Duration::from_millis(1400)).min(self.deadtime() * 7 / 10);
-        lifetime.saturating_sub(ROUNDING).max(least)
-    }
-
-    /// The lease age at which a node requests an immediate renewal. If the timing allows, regular heartbeats renew it
-    /// earlier.
-    pub(crate) fn renewal(&self) -> Duration {
-        (self.keepalive() + self.suspicion_timeout()).clamp(self.lease() / 3, self.lease() * 6 / 10)
-    }
-
-    /// How quickly the witness must reply to renew a lease before it expires.
-    pub fn witness_timeout(&self) -> Duration {
-        self.lease() - self.renewal()
-    }
-
-    /// How much later than the lease the kernel's address lifetime must start, so that it does not expire first with a
-    /// short deadtime.
-    fn lifetime_lag(&self) -> Duration {
-        (self.lease() + ROUNDING).saturating_sub(Duration::from_secs(self.address_lifetime_s().unwrap_or(0).into()))
     }
 }

@@ -2,9 +2,7 @@
 //!
 //! See grant.rs for the write grant and the other types that the nodes exchange.
 
-pub mod data;
 mod eligibility;
-pub mod grant;
 pub(crate) mod grant_state;
 mod health;
 #[cfg(test)]
@@ -14,16 +12,16 @@ mod report;
 mod requests;
 mod roles;
 
-use crate::api::input::RequestId;
 use crate::peer::Peer;
-use crate::quorum::vote::NodeIndex;
-use crate::replica::data::{DataState, DetailKind, ReplicaDetail, ReplicaFacts, ReplicaReport};
-use crate::replica::grant::{
-    GrantAnnouncement, GrantRecord, GrantRecords, GrantTerm, ReplicaInstruction, ReplicaSettings, SyncState,
-};
-use crate::time::Moment;
 use grant_state::GrantState;
 use serde::{Deserialize, Serialize};
+use systole_types::api::input::RequestId;
+use systole_types::grant::{
+    GrantAnnouncement, GrantRecord, GrantRecords, GrantTerm, ReplicaInstruction, ReplicaSettings, SyncState,
+};
+use systole_types::replication::{DataState, DetailKind, ReplicaDetail, ReplicaFacts, ReplicaReport};
+use systole_types::time::Moment;
+use systole_types::vote::NodeIndex;
 
 /// The local side of one replicated data set, whether it is currently the primary or the replica.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -25,8 +25,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
 use systole_config::{Resource, ResourceKind, ServiceOptions};
-use systole_core::RetryLimit;
 use systole_host::machine::processes::LeftoverGroup;
+use systole_types::RetryLimit;
 pub use timeouts::ActionTimeouts;
 use tokio::time::Instant;
 

@@ -46,7 +46,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use systole_config::address::AddressSpec;
-use systole_core::GroupId;
+use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
 use upkeep::placement::{GroupAddresses, InterfaceTracker};
 use wire::announcers::REPEATS;

@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{ClusterSettings, GroupId, MessageBody, NodeName};
 use systole_protocol::ProbeMessage;
 use systole_protocol::bridge::ToHeart;
+use systole_types::{ClusterSettings, GroupId, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The request number that marks `Lines` as unsolicited. No request uses it.

@@ -12,7 +12,7 @@ use control_loop::ReplicaLoop;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use systole_config::{Configuration, ResourceGroup};
-use systole_core::replica::grant::ReplicaInstruction;
+use systole_types::grant::ReplicaInstruction;
 use tokio::sync::mpsc::UnboundedSender;
 use verbs::ReplicaScript;
 

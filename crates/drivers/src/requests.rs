@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Instant;
-use systole_core::{ClusterRequest, ClusterResponse, ClusterStatus, RequestId};
+use systole_types::{ClusterRequest, ClusterResponse, ClusterStatus, RequestId};
 use tokio::sync::{oneshot, watch};
 
 /// A request for the main loop.

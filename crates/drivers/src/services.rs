@@ -1,8 +1,8 @@
 //! Reports the state of individual services for `status`: slow to start or stop, not monitored, or degraded.
 
 use crate::work::{FindingSource, TaskReport};
-use systole_core::GroupId;
 use systole_protocol::{FindingDetail, ServiceFinding, ServiceState};
+use systole_types::GroupId;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// A service state that `status` should mention.

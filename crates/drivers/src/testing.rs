@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use systole_config::{Configuration, LoggingConfig, RealtimeConfig, Resource, ResourceGroup, ResourceKind};
-use systole_core::{
+use systole_protocol::{FindingDetail, NodeFindings};
+use systole_types::{
     ClusterSettings, Failback, GroupId, GroupSettings, Input, Job, JobId, JobKind, JobOutcome, NodeName, Timing,
 };
-use systole_protocol::{FindingDetail, NodeFindings};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 /// A timeout that no passing test reaches.
@@ -206,8 +206,8 @@ pub fn configuration(groups: Vec<Vec<Resource>>) -> Configuration {
         label: None,
         nodes: vec![me.clone()],
         interfaces: vec![],
-        probe: systole_core::ArpProbeMode::On,
-        retries: systole_core::RetryLimit::default(),
+        probe: systole_types::ArpProbeMode::On,
+        retries: systole_types::RetryLimit::default(),
         has_data: false,
         warm: false,
         follows: false,

@@ -22,15 +22,15 @@ use shell::ShellStore;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::{Configuration, WitnessConfig};
-use systole_core::quorum::vote::NodeIndex;
-use systole_core::replica::grant::{GrantTerm, WriteGrant};
-use systole_core::{
-    ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, NodeName, StoreFault, StoreHead,
-};
 use systole_host::machine::random;
 use systole_host::timer::FixedTimer;
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKind};
+use systole_types::grant::{GrantTerm, WriteGrant};
+use systole_types::vote::NodeIndex;
+use systole_types::{
+    ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, NodeName, StoreFault, StoreHead,
+};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// The timeout of a request, after which its process is killed.

@@ -1,10 +1,10 @@
 //! The interface between the main loop and the executor. It is a trait so that tests can script the executor.
 
 use std::time::Duration;
-use systole_core::{Event, GroupCondition, GroupId, Input};
 use systole_protocol::bridge::{GroupRequest, LogLevel};
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::{Finding, FindingDetail, FindingKey};
+use systole_types::{Event, GroupCondition, GroupId, Input};
 
 /// A message from a background task to the main loop.
 #[derive(Debug, Clone, PartialEq, Eq)]

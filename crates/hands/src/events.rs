@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::slice::from_ref;
 use std::sync::Arc;
 use systole_config::Configuration;
-use systole_core::{Event, NodeName};
 use systole_protocol::Finding;
 use systole_protocol::bridge::LogLevel;
+use systole_types::{Event, NodeName};
 
 /// The importance of an event for notifications.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

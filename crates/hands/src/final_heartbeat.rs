@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use systole_config::LinkConfig;
-use systole_core::Message;
 use systole_drivers::peer_messages::PeerMessage;
 use systole_host::config_files::keys;
 use systole_host::links::LinkSet;
@@ -20,6 +19,7 @@ use systole_host::links::serial_line::QueueClass;
 use systole_protocol::bridge::StartupMessage;
 use systole_sys::udp::OpenPort;
 use systole_sys::wait;
+use systole_types::Message;
 use systole_wire::{MessageStamp, WireSession};
 
 /// The time that the kernel may need to release the lock of a dead process.

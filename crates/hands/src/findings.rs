@@ -80,7 +80,7 @@ impl OpenFindings {
 #[tokio::test(start_paused = true)]
 async fn a_start_is_told_once_it_takes_long_however_often_it_is_listed() {
     let mut picture = OpenFindings::default();
-    let group = systole_core::GroupId(1);
+    let group = systole_types::GroupId(1);
     let service = ServiceFinding { group, service: "shop".into(), state: Starting { for_ms: 0, unasked: false } };
     for expected in [None, Some("shop has been starting for 12 s")] {
         picture.list(FindingSource::Job((group, 0)), vec![FindingDetail::Service(service.clone())]);

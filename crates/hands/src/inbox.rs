@@ -25,7 +25,6 @@ use crate::readiness::Readiness;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use systole_core::{ClusterRequest, Event, GroupId, Input, Message, NodeName};
 use systole_drivers::fence::FenceManager;
 use systole_drivers::lines;
 use systole_drivers::network::{ArpSuppression, NeighbourMonitor};
@@ -37,6 +36,7 @@ use systole_protocol::bridge::{self, GroupRequest, LINE_MAX, LogLevel, ToHands, 
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, FindingKey};
 use systole_sys::wait::wall_ms;
+use systole_types::{ClusterRequest, Event, GroupId, Input, Message, NodeName};
 use tokio::io::BufReader;
 use tokio::net::unix::OwnedReadHalf;
 use tokio::signal::unix::Signal;
@@ -242,8 +242,8 @@ impl Inbox {
 
     fn start_host_probe(
         &mut self,
-        node: systole_core::NodeName,
-        links: Vec<systole_core::LinkName>,
+        node: systole_types::NodeName,
+        links: Vec<systole_types::LinkName>,
         addresses: Vec<std::net::IpAddr>,
     ) {
         self.witness_host.peer_has(&addresses);

@@ -20,10 +20,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 use systole_config::LogTarget;
-use systole_core::Event;
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::text::clean;
 use systole_sys::wait::wall_ms;
+use systole_types::Event;
 
 /// Where syslog listens.
 const SYSLOG: &str = "/dev/log";

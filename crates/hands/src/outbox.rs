@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 use std::time::Duration;
-use systole_core::MessageBody;
 use systole_protocol::bridge::ToHeart;
+use systole_types::MessageBody;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};
@@ -50,8 +50,8 @@ fn is_limited(message: &ToHeart) -> bool {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use systole_core::NodeName;
     use systole_drivers::peer_messages::PeerMessage;
+    use systole_types::NodeName;
     use tokio::io::{AsyncBufReadExt, BufReader};
 
     #[tokio::test(start_paused = true)]

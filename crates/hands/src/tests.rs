@@ -8,14 +8,14 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use systole_config::{Configuration, LogTarget, LoggingConfig, RealtimeConfig, ResourceGroup};
-use systole_core::{
-    ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Failback, Generation, GroupCondition, GroupId,
-    Input, Job, JobId, JobKind, JobOutcome, NetworkResponse, NodeName, RequestId, Sequence, Timing, Uuid,
-};
 use systole_drivers::testing::{LONG, until};
 use systole_drivers::work::{GroupExecutor, TaskReport};
 use systole_protocol::bridge::{GroupRequest, LogLevel, StartupMessage, ToHands, ToHeart};
 use systole_protocol::samples::status;
+use systole_types::{
+    ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Failback, Generation, GroupCondition, GroupId,
+    Input, Job, JobId, JobKind, JobOutcome, NetworkResponse, NodeName, RequestId, Sequence, Timing, Uuid,
+};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::sync::{Notify, mpsc};

@@ -6,10 +6,10 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use systole_core::Generation;
-use systole_core::api::record::RecordingEntry;
+use systole_core::record::RecordingEntry;
 use systole_protocol::Finding;
 use systole_protocol::bridge::{self, LINE_MAX, LogLevel, StartupMessage, ToHands, ToHeart, take_lines};
+use systole_types::Generation;
 
 /// A child with this many unread bytes is considered hung, and is restarted.
 const UNREAD_MAX: usize = 8 << 20;

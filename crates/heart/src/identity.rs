@@ -2,10 +2,11 @@
 
 use std::io;
 use std::path::Path;
-use systole_core::{NodeIdentity, Uuid};
+use systole_core::NodeIdentity;
 use systole_host::machine::random;
 use systole_host::state::{self, DiskDirectory, StateStore, WriterProcess};
 use systole_sys::wait;
+use systole_types::Uuid;
 
 /// Loads or creates the identity, increments the generation, and loads the peers' state. Also returns warnings about
 /// files that could not be read or written.

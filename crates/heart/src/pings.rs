@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::PingNode;
-use systole_core::NodeName;
 use systole_host::links::resolve::{HostLookup, ResolverFallback};
 use systole_host::rate_limit::ReportOnce;
 use systole_sys::icmp::EchoSocket;
+use systole_types::NodeName;
 use systole_wire::{FieldError, FieldValue, Frame, KeyRing, encode_net};
 
 /// Only replies to this many recent rounds count. Older ones are too late or replayed.

@@ -2,10 +2,11 @@
 //! JSON line per input. See hands/src/persist/record.rs for the files.
 
 use crate::hands::HandsProcess;
-use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
-use systole_core::{Cluster, ClusterSettings, Input, Moment, NodeIdentity, Output};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_core::{Cluster, NodeIdentity};
 use systole_protocol::{Finding, FindingKind};
 use systole_sys::wait;
+use systole_types::{ClusterSettings, Input, Moment, Output};
 
 /// The size limit of one file. The next file begins with a snapshot of the core.
 const SEGMENT_MAX: usize = 16 << 20;

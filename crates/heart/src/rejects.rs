@@ -1,7 +1,7 @@
 //! Counts rejected frames and logs them with a rate limit, because logging each one, as Heartbeat does, fills disks.
 
 use std::collections::BTreeMap;
-use systole_core::LinkName;
+use systole_types::LinkName;
 use systole_wire::DecodeError;
 
 /// One line per link and reason in this time.
@@ -36,7 +36,7 @@ impl Rejects {
 #[cfg(test)]
 mod tests {
     use super::{PAUSE_NS, Rejects};
-    use systole_core::LinkName;
+    use systole_types::LinkName;
     use systole_wire::DecodeError;
 
     #[test]

@@ -23,9 +23,9 @@ use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::{Configuration, LinkConfig};
-use systole_core::{LinkName, NodeName, PowerSignal};
 use systole_sys::udp::{DatagramBatch, DatagramInfo, UdpLink};
 use systole_sys::wait;
+use systole_types::{LinkName, NodeName, PowerSignal};
 use systole_wire::{DecodeError, EncodedMessage, ReceivedMessage, WireSession};
 
 /// The most datagrams read from one link at once, so that a flood cannot starve the others.

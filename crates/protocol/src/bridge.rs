@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use systole_config::{Configuration, KeySummary, LogTarget};
-use systole_core::api::record::RecordingEntry;
 use systole_core::observer::SavedPeriods;
-use systole_core::replica::grant::{GrantRecord, ReplicaInstruction};
-use systole_core::{
+use systole_core::record::RecordingEntry;
+use systole_types::grant::{GrantRecord, ReplicaInstruction};
+use systole_types::{
     ChallengeStep, ClusterResponse, Event, Generation, GroupCondition, GroupDecision, GroupId, Input, Job, LinkName,
     MaintenanceRecord, Message, MessageBody, NewStoreEntry, NodeName, ObservedGaps, QuorumRecord, RequestId, Sequence,
     Uuid,

@@ -2,9 +2,9 @@
 
 use crate::counters::GroupCounters;
 use serde::{Deserialize, Serialize};
-use systole_core::status::TimeoutReason;
-use systole_core::{GroupDecision, GroupId, NodeName};
 use systole_sys::wait::monotonic_ns;
+use systole_types::status::TimeoutReason;
+use systole_types::{GroupDecision, GroupId, NodeName};
 
 /// The recent decisions about one group, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,7 +162,7 @@ impl DecisionRecord {
             (StageKind::LettingGo, decision.letting_go),
             (StageKind::Decided, Some(decision.at)),
         ];
-        let stage = |(mark, at): (StageKind, Option<systole_core::Moment>)| {
+        let stage = |(mark, at): (StageKind, Option<systole_types::Moment>)| {
             at.map(|at| DecisionStage { mark, of: None, at_ns: at.0, took_ns: None })
         };
         self.stages.splice(0..0, moments.into_iter().filter_map(stage));

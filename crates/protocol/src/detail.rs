@@ -5,7 +5,7 @@ use crate::time::span;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::IpAddr;
-use systole_core::GroupId;
+use systole_types::GroupId;
 
 /// The structured data of a finding.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The status of fence devices, as sent over the control socket.
 
 use serde::{Deserialize, Serialize};
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The maximum age of a device check that still counts as evidence.
 const DAY_MS: u64 = 24 * 3_600_000;

@@ -13,8 +13,8 @@ pub mod safeguards;
 use crate::exit;
 use crate::time::span;
 pub use group::{group_problems, replica_state, shortcut, since, waiting};
-use systole_core::{ClusterStatus, NodeName};
 use systole_sys::wait::wall_ms;
+use systole_types::{ClusterStatus, NodeName};
 
 // A test finds the messages by these macro names, and requires a row for each in docs/troubleshooting.md.
 macro_rules! down {

@@ -7,10 +7,10 @@ use crate::text::clean;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use systole_config::level as text;
-use systole_core::level::{LevelUpgrade, SafeguardEvidence, Safeguards, level};
-use systole_core::readiness::{Safeguard, SafeguardCheck};
-use systole_core::status::{LinkStatus, NodeStatus};
-use systole_core::{ClusterStatus, LinkName, QuorumRule};
+use systole_types::level::{LevelUpgrade, SafeguardEvidence, Safeguards, level};
+use systole_types::readiness::{Safeguard, SafeguardCheck};
+use systole_types::status::{LinkStatus, NodeStatus};
+use systole_types::{ClusterStatus, LinkName, QuorumRule};
 
 /// The current protection level and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -35,7 +35,7 @@ use decision::GroupDecisions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use systole_config::KeySummary;
-use systole_core::{ClusterRequest, ClusterResponse, NodeName};
+use systole_types::{ClusterRequest, ClusterResponse, NodeName};
 
 /// The version from `packaging/version.sh`, which packaging hands to the compiler.
 pub const VERSION: &str = match option_env!("SYSTOLE_VERSION") {

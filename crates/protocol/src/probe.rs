@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use systole_core::NodeName;
-use systole_core::readiness::service::ServiceResults;
+use systole_types::NodeName;
+use systole_types::readiness::service::ServiceResults;
 
 /// One service address that has answered a peer before.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Sample statuses of a healthy pair, for tests.
 #![allow(clippy::unwrap_used)]
 
-use systole_core::status::{GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, PingStatus};
-use systole_core::{ClaimState, ClusterStatus, Fitness, Generation, GroupId, LinkName, NodeName, NodeState};
+use systole_types::status::{GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, PingStatus};
+use systole_types::{ClaimState, ClusterStatus, Fitness, Generation, GroupId, LinkName, NodeName, NodeState};
 
 /// Returns the status of alpha, which runs the only group. Its peer beta is healthy.
 pub fn status() -> ClusterStatus {

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
-use systole_core::NodeName;
-use systole_core::status::WitnessedNode;
+use systole_types::NodeName;
+use systole_types::status::WitnessedNode;
 
 /// One cluster that this witness serves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

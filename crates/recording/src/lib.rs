@@ -15,8 +15,8 @@ use std::fmt;
 use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
-use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
-use systole_core::{Event, Input, Moment, Output};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
+use systole_types::{Event, Input, Moment, Output};
 use wording::{RecordedRefusals, without_wording};
 
 /// Maximum length of a line, in bytes. A longer line means that the file is damaged.

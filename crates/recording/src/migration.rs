@@ -7,8 +7,8 @@ use serde_json::Value;
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use systole_core::api::record::RecordingEntry;
-use systole_core::{ClusterResponse, MessageBody, Output, Sequence};
+use systole_core::record::RecordingEntry;
+use systole_types::{ClusterResponse, MessageBody, Output, Sequence};
 
 /// The fields of a JSON object, unparsed, because some numbers are too large for `serde_json::Value`.
 pub(super) type RawFields = BTreeMap<String, Box<RawValue>>;

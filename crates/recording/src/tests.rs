@@ -2,7 +2,7 @@
 #![allow(clippy::panic)]
 
 use super::{Input, RecordedTurn, RecordingEntry, RecordingOrigin, ReplayError, ReplaySummary, next, replay, write};
-use systole_core::{ClusterRequest, RequestId};
+use systole_types::{ClusterRequest, RequestId};
 
 /// These recordings were written by the first released version. Each starts with a snapshot of a running node.
 #[test]

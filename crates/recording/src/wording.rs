@@ -1,8 +1,9 @@
 //! Keeps the wording of messages out of a replay, so that a recording still matches after a message is reworded.
 
-use systole_core::api::output::{FenceStep, GroupChange};
-use systole_core::api::record::RecordedTurn;
-use systole_core::{Cluster, ClusterResponse, ClusterStatus, Event, GroupId, Output};
+use systole_core::Cluster;
+use systole_core::record::RecordedTurn;
+use systole_types::api::output::{FenceStep, GroupChange};
+use systole_types::{ClusterResponse, ClusterStatus, Event, GroupId, Output};
 
 /// Returns the output with every sentence of the core emptied. Whether a sentence is present at all is preserved.
 pub(super) fn without_wording(output: &Output) -> Output {

@@ -17,7 +17,7 @@ use crate::network::NetworkConditions;
 use crate::node::agents::AgentFaultCounts;
 use crate::script::{LastingFault, SimAction, SimAgentFault};
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{GroupCondition, Input};
+use systole_types::{GroupCondition, Input};
 
 pub use address_expiry::SimAddressLifetime;
 pub(crate) use disk::PendingWrite;

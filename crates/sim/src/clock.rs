@@ -1,7 +1,7 @@
 //! A node's monotonic clock, with an offset and a drift relative to world time. World time counts nanoseconds from the
 //! start of the simulation.
 
-use systole_core::Moment;
+use systole_types::Moment;
 
 /// A millisecond in nanoseconds.
 pub const MS: u64 = 1_000_000;

@@ -21,7 +21,7 @@ use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimAgentFault, SimScript, StateDamage, TimedAction};
-use systole_core::{ClusterRequest, GroupSelection};
+use systole_types::{ClusterRequest, GroupSelection};
 
 const WORDS: [GroupSelection; 4] =
     [GroupSelection::All, GroupSelection::Local, GroupSelection::Foreign, GroupSelection::Failback];

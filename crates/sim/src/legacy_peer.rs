@@ -11,9 +11,10 @@ use numbers::ModelSequences;
 use resources::ModelResources;
 use std::collections::VecDeque;
 use std::time::Duration;
-use systole_core::{
-    ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Input, Message, MessageBody, Moment,
-    NodeIdentity, NodeName, NodeState, Output,
+use systole_core::NodeIdentity;
+use systole_types::{
+    ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Input, Message, MessageBody, Moment, NodeName,
+    NodeState, Output,
 };
 
 /// The interval at which Heartbeat checks its timers.

@@ -15,7 +15,7 @@ use crate::network::serial::SimSerialQueue;
 use crate::node::QueuedInput;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{Input, LinkName, Message, MessageBody};
+use systole_types::{Input, LinkName, Message, MessageBody};
 use systole_wire::{DigestMethod, KeyRing, MessageStamp, message};
 
 /// The number of frames that the attacker keeps for replays.

@@ -13,8 +13,8 @@ use crate::network::rejected::KnownSources;
 use crate::node::agents::SimResource;
 use crate::node::logic::NodeLogic;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::replica::grant::GrantRecords;
-use systole_core::{
+use systole_types::grant::GrantRecords;
+use systole_types::{
     ClusterSettings, Generation, GroupId, Input, LeaderState, MaintenanceRecord, Message, Moment, NodeName,
     QuorumRecord, Sequence,
 };

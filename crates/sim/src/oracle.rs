@@ -28,7 +28,7 @@ pub(crate) use split_brain::ActualHolder;
 use split_brain::ObservedSplitBrain;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use systole_core::{
+use systole_types::{
     Assertion, Beat, ClaimState, Generation, GroupId, Message, MessageBody, NodeName, Sequence, Timing,
 };
 

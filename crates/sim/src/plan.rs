@@ -5,9 +5,9 @@ mod files;
 use crate::network::SimLinkKind;
 use crate::random::SeededRandom;
 use std::time::Duration;
-use systole_core::level::LevelLimit;
-use systole_core::replica::grant::ReplicaSettings;
-use systole_core::{
+use systole_types::grant::ReplicaSettings;
+use systole_types::level::LevelLimit;
+use systole_types::{
     ArpProbeMode, ClusterSettings, Failback, GroupId, GroupSettings, LinkName, NodeName, QuorumSettings, RetryLimit,
     ThirdVoter, Timing,
 };

@@ -15,8 +15,8 @@ use crate::run::totals::RunTotals;
 use crate::script::{ScriptEnding, SimScript};
 use crate::world::{SimWorld, TraceLine};
 use std::time::Duration;
-use systole_core::api::record::RecordingEntry;
-use systole_core::{ClusterRequest, GroupCondition};
+use systole_core::record::RecordingEntry;
+use systole_types::{ClusterRequest, GroupCondition};
 
 /// The longest time for which an agent or a retry delay outlasts the repair of all faults.
 const LEFTOVERS: u64 = 25 * SECOND;

@@ -122,7 +122,7 @@ fn text(dir: &Path, file: &str) -> Result<String, ScenarioError> {
 fn adopt(plan: &mut ClusterPlan, index: usize, other: &ClusterPlan) -> Option<()> {
     let settings = other.settings.get(index)?.clone();
     let ours = plan.settings.get_mut(index)?;
-    let ids = |s: &systole_core::ClusterSettings| s.groups.iter().map(|g| g.id).collect::<Vec<_>>();
+    let ids = |s: &systole_types::ClusterSettings| s.groups.iter().map(|g| g.id).collect::<Vec<_>>();
     if settings.nodes != ours.nodes || ids(&settings) != ids(ours) || settings.links != ours.links {
         return None;
     }

@@ -10,7 +10,7 @@ use crate::run::{check_served, nanos};
 use crate::script::SimAction;
 use crate::world::SimWorld;
 use std::fmt;
-use systole_core::ClusterRequest;
+use systole_types::ClusterRequest;
 
 pub use situation::ScopeSituation;
 

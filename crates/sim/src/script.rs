@@ -8,7 +8,7 @@ mod text;
 
 use crate::fault::SimFaultKind;
 use crate::plan::ClusterPlan;
-use systole_core::ClusterRequest;
+use systole_types::ClusterRequest;
 
 pub use error::ScriptError;
 pub use lasting_fault::{LastingFault, SimAgentFault, SimFenceFault, SimWitnessFault};

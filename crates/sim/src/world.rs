@@ -37,9 +37,8 @@ use crate::world::run_log::RunLog;
 use idle::IdleTracker;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::{
-    ClusterRequest, Generation, Input, LinkName, Message, Moment, NodeIdentity, QuorumRecord, RequestId, Uuid,
-};
+use systole_core::NodeIdentity;
+use systole_types::{ClusterRequest, Generation, Input, LinkName, Message, Moment, QuorumRecord, RequestId, Uuid};
 use systole_wire::{Frame, KeyRing, TextStream, encode_text};
 
 /// The longest delay with which the kernel removes an expired address.

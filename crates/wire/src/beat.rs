@@ -29,11 +29,11 @@ pub(crate) mod replica;
 mod vote;
 
 use crate::reject::DecodeError;
-use systole_core::message::beat::{
+use systole_types::message::beat::{
     BEAT_VERSION, BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_REPLICAS, BEAT_WITH_RESTART, BEAT_WITH_VOTE,
     MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX,
 };
-use systole_core::{
+use systole_types::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, MaintenanceRecord, NeighbourReport, NeighbourResult,
     NodeName, PeerAck, RestartWait, Sequence,
 };

@@ -7,7 +7,7 @@ use crate::reject::DecodeError;
 use crate::sealed;
 use crate::text::{self, decode_text};
 use crate::verified::Verified;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// Decodes a single datagram of any format. The daemon uses a [`Session`](crate::Session) instead. A text frame may be
 /// followed by one NUL, which old senders append.
@@ -53,7 +53,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::claims_sender;
     use crate::{DigestMethod, FieldValue, Frame, KeyRing, encode_net, encode_text};
-    use systole_core::NodeName;
+    use systole_types::NodeName;
 
     #[test]
     fn the_name_on_a_frame_is_found_in_both_forms_and_no_other_one() {

@@ -5,7 +5,7 @@
 use crate::auth::{DigestMethod, DigestText, PreparedSecret, digest};
 use crate::reject::DecodeError;
 use crate::verified::{AuthProof, FrameFormat};
-use systole_core::status::{KeyId, KeyUse};
+use systole_types::status::{KeyId, KeyUse};
 use zeroize::Zeroizing;
 
 const SLOTS: usize = 16;

@@ -7,7 +7,7 @@ mod write;
 use crate::frame::{FieldError, Frame};
 use crate::reject::DecodeError;
 use crate::verified::Verified;
-use systole_core::{Message, NameError};
+use systole_types::{Message, NameError};
 
 /// Sender metadata that Heartbeat's format requires. No decision may depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]

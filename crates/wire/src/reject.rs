@@ -2,7 +2,7 @@
 //! bytes.
 
 use crate::frame::FieldError;
-use systole_core::{NameError, RejectReason};
+use systole_types::{NameError, RejectReason};
 
 /// Why a frame is rejected. A rejected frame does not count as a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

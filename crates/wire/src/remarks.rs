@@ -14,8 +14,8 @@ use crate::frame::{FieldValue, Frame};
 use crate::verified::Verified;
 use std::fmt::Write as _;
 use systole_core::observer::{ObserverRemarks, PERIODS_MAX};
-use systole_core::status::{KeyId, KeyUse, UptimePeriod};
-use systole_core::{GroupId, NodeName};
+use systole_types::status::{KeyId, KeyUse, UptimePeriod};
+use systole_types::{GroupId, NodeName};
 
 const FIELD: &str = "sy_info";
 

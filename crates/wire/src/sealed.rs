@@ -32,7 +32,7 @@ use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use chacha20poly1305::Nonce;
 use chacha20poly1305::aead::{Aead, Payload};
 use content::SealedContent;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The format version, in the high nibble of the first byte. Heartbeat's frames begin with ASCII, so they cannot match.
 const VERSION: u8 = 0xa0;

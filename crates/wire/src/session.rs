@@ -25,7 +25,7 @@ use crate::{remarks, text};
 use receive::PeerSessions;
 use send::{BeatTemplate, SentNumbers};
 use systole_core::observer::ObserverRemarks;
-use systole_core::{Message, NodeName};
+use systole_types::{Message, NodeName};
 
 /// The limit of a session's regular frame numbers. At a thousand frames a second it is reached after 17 years.
 const FINAL_FRAMES_START: u64 = sealed::NUMBERS / 2;

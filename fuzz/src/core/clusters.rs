@@ -5,12 +5,10 @@ use super::replicas::{record};
 use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::replica::grant::{CopySettings};
-use systole_core::quorum::vote::{Agreed, Third, ThirdVoter};
-use systole_core::{
-    Cluster, Condition, Failback, Generation, GroupId, GroupSettings, Identity, Input, LinkName, Moment, NodeName,
-    Output, Probing, Retries, Sequence, Settings, Timing, Uuid,
-};
+use systole_types::grant::{CopySettings};
+use systole_types::vote::{Agreed, Third, ThirdVoter};
+use systole_types::{Failback, Generation, GroupId, GroupSettings, Input, LinkName, Moment, NodeName, Output, Sequence, Timing, Uuid};
+use systole_core::{Cluster, Condition, Identity, Probing, Retries, Settings};
 
 /// When the node starts, by its own clock.
 pub const START: Moment = Moment::from_ms(1_000_000);

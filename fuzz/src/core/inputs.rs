@@ -5,13 +5,10 @@ use super::{replicas};
 use super::clusters::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
 use super::invariants::{OutputChecker};
 use arbitrary::{Result, Unstructured};
-use systole_core::message::Hold;
-use systole_core::quorum::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
-use systole_core::{
-    Ask, AskId, Beat, Body, Claim, ClaimState, Cluster, Condition, Echo, Fitness, Generation, GroupId, Hears, Input,
-    JobId, Lead, LinkName, Made, Message, NodeName, NodeState, Outcome, Reachability, Outsider, Pause, Place, Power,
-    Protocol, HostProbe, Refusal, Reply, Seen, Sequence, Uuid, Waits, Which, Wire,
-};
+use systole_types::message::{Hold};
+use systole_types::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
+use systole_types::{Beat, Claim, ClaimState, Fitness, Generation, GroupId, Input, JobId, LinkName, Message, NodeName, NodeState, Sequence, Uuid};
+use systole_core::{Ask, AskId, Body, Cluster, Condition, Echo, Hears, Lead, Made, Outcome, Reachability, Outsider, Pause, Place, Power, Protocol, HostProbe, Refusal, Reply, Seen, Waits, Which, Wire};
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
 

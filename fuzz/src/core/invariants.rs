@@ -5,8 +5,9 @@ use super::clusters::{NAMES};
 use crate::frames::keys;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
-use systole_core::replica::grant::{Record};
-use systole_core::{AskId, Cluster, Generation, GroupId, Input, Job, JobId, JobKind, Message, Output, Sequence};
+use systole_types::grant::{Record};
+use systole_types::{Generation, GroupId, Input, Job, JobId, JobKind, Message, Output, Sequence};
+use systole_core::{AskId, Cluster};
 use systole_wire::{Keys, Method, Stamp, decode_datagram, encode_net, message};
 
 static KEYS: LazyLock<Keys> = LazyLock::new(|| keys(Method::Crc, b""));

@@ -3,10 +3,11 @@
 use super::clusters::{KEYS, NAMES, name};
 use super::invariants::{OutputChecker};
 use arbitrary::{Result, Unstructured};
-use systole_core::replica::data::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaFacts, ReplicaReport};
-use systole_core::replica::grant::{Arbiter, Asking, CopyWord, Fit, Line, Record, Right, Sight};
-use systole_core::quorum::vote::{Seat};
-use systole_core::{GroupId, Input, Reply};
+use systole_types::replication::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaFacts, ReplicaReport};
+use systole_types::grant::{Arbiter, Asking, CopyWord, Fit, Line, Record, Right, Sight};
+use systole_types::vote::{Seat};
+use systole_types::{GroupId, Input};
+use systole_core::{Reply};
 
 fn line(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<Line> {
     let arbiter = *bytes.choose(&[Arbiter::Nobody, Arbiter::Witness(1), Arbiter::Fence, Arbiter::Silence])?;

@@ -11,7 +11,7 @@ use crate::syntax::sources::{self, ConfigSources, SourceFile};
 use crate::syntax::words::SourceWord;
 use crate::{ha_cf, suggest};
 use std::path::{Path, PathBuf};
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 const UNKNOWN_NODE: &str = "fence-unknown-node";
 /// Plugins of cluster-glue whose parameters hold no password.

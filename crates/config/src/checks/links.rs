@@ -6,7 +6,7 @@ use crate::ha_cf::HaCf;
 use crate::host_facts::HostFacts;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use systole_core::GroupSettings;
+use systole_types::GroupSettings;
 
 /// Warns of `ucast` names that are not in /etc/hosts. The name server may be a service of this very cluster.
 pub(crate) fn check_names(page: SourceText<'_>, file: &HaCf, around: &HostFacts, found: &mut Vec<Diagnostic>) {

@@ -4,7 +4,7 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::host_facts::HostFacts;
 use crate::suggest::{self, nearest};
 use crate::syntax::words::Spanned;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// Finds a node by its exact name, or else by a unique match between a short and a fully qualified name.
 pub fn find<'n>(nodes: &'n [NodeName], name: &str) -> Option<&'n NodeName> {

@@ -11,7 +11,7 @@ use crate::syntax::sources::ConfigSources;
 use crate::{authkeys, duration};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{GroupId, NodeName, QuorumSettings, ThirdVoter, Timing};
+use systole_types::{GroupId, NodeName, QuorumSettings, ThirdVoter, Timing};
 
 /// With a shorter deadtime, a brief delay on one voter costs the active node its lease.
 const DEADTIME_MIN: Duration = Duration::from_secs(1);

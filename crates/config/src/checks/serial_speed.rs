@@ -5,7 +5,7 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::with_unit;
 use crate::ha_cf::HaCf;
 use std::time::Duration;
-use systole_core::Timing;
+use systole_types::Timing;
 
 /// The size of a text heartbeat: about 300 bytes, each with a start and a stop bit.
 const BEAT_BITS: u64 = 3000;

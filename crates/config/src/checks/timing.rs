@@ -4,7 +4,7 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::duration::{show, with_unit};
 use crate::ha_cf::HaCf;
 use std::time::Duration;
-use systole_core::{Timing, TimingError};
+use systole_types::{Timing, TimingError};
 
 /// Builds the timing. Each invalid value is reported and replaced by a valid one, so that one run finds all errors.
 /// Returns `None` only if that does not produce a valid timing.
@@ -66,7 +66,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnosti
     None
 }
 
-/// The times as version 0.2 reads them, if they differ: see [`systole_core::FormerReading`].
+/// The times as version 0.2 reads them, if they differ: see [`systole_types::FormerReading`].
 pub(crate) fn former(file: &HaCf, timing: &Timing) -> Option<Timing> {
     file.profile.as_ref()?;
     let own = |name: &str| file.times.get(name).map(|time| time.value);

@@ -3,7 +3,7 @@
 
 use crate::configuration::Configuration;
 use crate::duration;
-use systole_core::{Failback, GroupId, Timing};
+use systole_types::{Failback, GroupId, Timing};
 
 /// An argument whose name contains one of these is treated as a secret.
 const SECRETS: [&str; 5] = ["pass", "secret", "token", "key", "credential"];

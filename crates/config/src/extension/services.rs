@@ -7,7 +7,7 @@ use crate::diagnostic::{Diagnostic, Severity, SourceText};
 use crate::service_options::{self, ServiceOptions, SettingError};
 use crate::suggest::nearest;
 use crate::syntax::words::{SourceWord, Spanned};
-use systole_core::RetryLimit;
+use systole_types::RetryLimit;
 
 /// The operations that `#@ timeout` accepts.
 const PARTS: [&str; 3] = ["start", "stop", "monitor"];

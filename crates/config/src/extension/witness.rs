@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use systole_core::{NodeName, ThirdVoter};
+use systole_types::{NodeName, ThirdVoter};
 
 const FORMS: &str = "a witness is one of: NAME, NAME ADDRESS, ssh:USER@HOST/DIRECTORY, dir:/DIRECTORY, \
      s3:https://HOST/BUCKET/PREFIX, etcd:https://HOST,HOST,HOST/PREFIX";

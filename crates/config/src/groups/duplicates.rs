@@ -9,7 +9,7 @@ use crate::haresources::GroupEntry;
 use crate::syntax::words::Spanned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use systole_core::{GroupId, NodeName};
+use systole_types::{GroupId, NodeName};
 
 /// Services and addresses seen so far.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use super::GroupBuilder;
 use crate::checks::nodes;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 impl GroupBuilder<'_> {
     /// Returns the group's nodes, home node first. Without `nodes=`, all other nodes follow in ha.cf order.

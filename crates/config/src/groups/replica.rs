@@ -6,8 +6,8 @@ use crate::diagnostic::{Diagnostic, Severity};
 use crate::haresources::GroupEntry;
 use crate::syntax::words::Spanned;
 use std::ops::Range;
-use systole_core::GroupId;
-use systole_core::replica::grant::ReplicaSettings;
+use systole_types::GroupId;
+use systole_types::grant::ReplicaSettings;
 
 /// Heartbeat's name for a DRBD resource.
 const DRBDDISK: &str = "drbddisk";

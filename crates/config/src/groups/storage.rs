@@ -7,8 +7,8 @@ use crate::configuration::Resource;
 use crate::diagnostic::Severity;
 use crate::haresources::GroupEntry;
 use std::ops::Range;
-use systole_core::level::StorageKind;
-use systole_core::replica::grant::ReplicaSettings;
+use systole_types::grant::ReplicaSettings;
+use systole_types::level::StorageKind;
 
 /// Classifies a group's storage. If the group has a disk, its database is assumed to store its files there.
 pub(crate) fn of(resources: &[Resource], copy: Option<ReplicaSettings>, follows: bool) -> StorageKind {

@@ -6,7 +6,7 @@ use crate::diagnostic::Severity;
 use crate::directives::Directive;
 use crate::syntax::words::{SourceWord, Spanned};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The maximum number of ping hosts. Each costs one packet per heartbeat.
 const HOSTS_MAX: usize = 64;

@@ -7,7 +7,7 @@ use crate::duration;
 use crate::suggest::nearest;
 use crate::syntax::words::{SourceWord, Spanned};
 use std::path::PathBuf;
-use systole_core::{Failback, NodeName};
+use systole_types::{Failback, NodeName};
 
 const FACILITIES: &[&str] = &[
     "auth", "authpriv", "cron", "daemon", "ftp", "kern", "lpr", "mail", "news", "syslog", "user", "uucp", "local0",

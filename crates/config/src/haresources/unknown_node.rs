@@ -7,7 +7,7 @@ use crate::diagnostic::{Diagnostic, Severity};
 use crate::haresources::lookup::{self, is_bare_address, looks_like_resource};
 use crate::suggest::nearest;
 use crate::syntax::words::SourceWord;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The comment markers of other file formats.
 const COMMENT_MARKERS: [&str; 7] = ["//", ";", "--", "/*", "*", "%", "!"];

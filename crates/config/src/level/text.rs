@@ -1,8 +1,8 @@
 //! Describes protection levels for `check`, `status` and `rehearse`.
 
 use std::time::Duration;
-use systole_core::level::{LevelLimit, StorageKind};
-use systole_core::{LinkName, Timing};
+use systole_types::level::{LevelLimit, StorageKind};
+use systole_types::{LinkName, Timing};
 
 /// The time after deadtime within which the cluster reacts to a killed daemon.
 const REACTED: Duration = Duration::from_secs(5);

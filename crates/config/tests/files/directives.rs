@@ -6,7 +6,7 @@ mod robustness;
 use crate::common::{GOOD_HA_CF, brief, machine, nico, with_ha_cf};
 use systole_config::directives::{DIRECTIVES, DirectiveSupport};
 use systole_config::{Configuration, LinkConfig, PingNode, Severity, duration, read};
-use systole_core::{Failback, NodeName};
+use systole_types::{Failback, NodeName};
 
 /// The digest of `GOOD_HA_CF` and `GOOD_HARESOURCES`, as computed by versions without ping node support.
 const OLD_DIGEST: u32 = 2_853_437_154;

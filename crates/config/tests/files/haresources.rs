@@ -4,7 +4,7 @@ use crate::common::{GOOD_HA_CF, brief, full, nico, with_ha_cf, with_haresources,
 use snapbox::{assert_data_eq, file};
 use systole_config::ResourceKind::{self, *};
 use systole_config::{Severity, read};
-use systole_core::GroupId;
+use systole_types::GroupId;
 
 fn said(text: &str) -> Vec<String> {
     read(&with_haresources(text), &nico()).diagnostics.iter().map(brief).collect()
@@ -286,7 +286,7 @@ fn enabled_service_warning_shows_the_disable_command() {
 fn service_options_are_applied() {
     use std::time::Duration;
     use systole_config::service_options::{CheckSpec, ExpectedResponse, MonitorInterval, StopFail};
-    use systole_core::RetryLimit;
+    use systole_types::RetryLimit;
     let text = "dracofeu 192.168.1.5 postfix\n#@ name=mail retries=2/5m\n\
                 #@ postfix: monitor=15s timeout=10s check=http://192.168.1.5:8025/health expect=200\n\
                 #@ postfix: stop=90s stop-fail=ignore\nnico.test.local 192.168.1.6\n";

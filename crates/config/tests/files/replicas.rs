@@ -2,7 +2,7 @@
 
 use crate::common::{GOOD_AUTHKEYS, GOOD_HA_CF, brief, nico, sources, with_systemd};
 use systole_config::{ParseResult, ResourceKind, read};
-use systole_core::level::StorageKind;
+use systole_types::level::StorageKind;
 
 const WITNESS: &str = "#@ witness dir:/mnt/nas\n";
 const DOPD: &str = "respawn hacluster /usr/lib/heartbeat/dopd\n";

@@ -1,10 +1,10 @@
 //! The queue of outputs. The guard checks each one before it leaves the core.
 
-use crate::api::output::{Event, Output};
-use crate::guard::{Guard, GuardViolation};
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
+use systole_guard::{Guard, GuardViolation};
+use systole_types::api::output::{Event, Output};
+use systole_types::time::Moment;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct OutputQueue {

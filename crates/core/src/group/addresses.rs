@@ -3,12 +3,12 @@
 //! An orderly stop removes the addresses last. They are removed first if a peer may have them, or if their interface
 //! has no carrier. See timing.rs for the lifetime of an address.
 
-use crate::api::job::{Job, JobKind};
-use crate::api::output::Output;
 use crate::cluster::Cluster;
 use crate::group::{GroupState, Interruption, StopReason};
-use crate::names::GroupId;
 use std::time::Duration;
+use systole_types::api::job::{Job, JobKind};
+use systole_types::api::output::Output;
+use systole_types::names::GroupId;
 
 /// The longest stall after which a group is suspended instead of stopped. After a longer one the services may not
 /// resume correctly, and the peer may have rebooted.

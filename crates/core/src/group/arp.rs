@@ -5,15 +5,15 @@
 
 pub(crate) mod state;
 
-use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, ArpTest, NetworkRequest};
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::{ManagedGroup, placement};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::GroupId;
 use crate::peer::{Peer, PeerPresence, dead_timeout};
-use crate::time::{Moment, ms};
 use std::time::Duration;
+use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, ArpTest, NetworkRequest};
+use systole_types::api::output::{Event, Output};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::GroupId;
+use systole_types::time::{Moment, ms};
 
 /// The longest duration of a round of three probes. Below this limit, a round takes a quarter of the failure timeout.
 const ROUND_MAX: Duration = Duration::from_millis(600);

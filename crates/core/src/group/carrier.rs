@@ -2,10 +2,10 @@
 
 use crate::cluster::Cluster;
 use crate::group::{Interruption, ManagedGroup, ServiceCarrierLoss};
-use crate::message::beat::Fitness;
-use crate::names::NodeName;
 use crate::node::FAST_INTERVAL;
 use std::time::Duration;
+use systole_types::message::beat::Fitness;
+use systole_types::names::NodeName;
 
 impl Cluster {
     pub(super) fn watch_carrier(&mut self, index: usize, fitness: Fitness) {

@@ -4,16 +4,16 @@
 //! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
 
 use super::state::{ConflictStage, GroupConflict};
-use crate::api::job::JobKind;
-use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::placement::{self, ActivePlacement};
 use crate::group::{GroupStep, ManagedGroup, StopReason};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::Peer;
-use crate::settings::Failback;
 use std::time::Duration;
+use systole_types::api::job::JobKind;
+use systole_types::api::output::Event;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::settings::Failback;
 
 /// The time that the peer gets to acknowledge our heartbeats. A peer that does not receive them would never give way.
 const HEARD_WITHIN: Duration = Duration::from_millis(300);

@@ -1,12 +1,12 @@
 //! Counts how often each peer has crashed while running a group, to delay the failback to it.
 
-use crate::names::NodeName;
-use crate::settings::Failback;
-use crate::time::Moment;
-use crate::util::backoff::{backoff_delay, backoff_reset_after};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::names::NodeName;
+use systole_types::settings::Failback;
+use systole_types::time::Moment;
+use systole_types::util::backoff::{backoff_delay, backoff_reset_after};
 
 /// The crashes of each peer while it ran one group, since this daemon started.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

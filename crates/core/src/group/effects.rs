@@ -1,16 +1,16 @@
 //! Turns a group's state transition into outputs: a job for the hands process, an event and a heartbeat.
 
-use crate::api::decision::{GroupDecision, SilenceTimeline};
-use crate::api::job::{GroupCondition, Job, JobId, JobKind};
-use crate::api::output::{Event, GroupChange, Output};
 use crate::cluster::Cluster;
 use crate::group::GroupStep;
 use crate::group::safety::SafeToTake;
-use crate::message::beat::ClaimState;
-use crate::names::GroupId;
 use crate::node::progress;
 use crate::peer::{Peer, PeerPresence};
 use crate::replica::LocalReplica;
+use systole_types::api::decision::{GroupDecision, SilenceTimeline};
+use systole_types::api::job::{GroupCondition, Job, JobId, JobKind};
+use systole_types::api::output::{Event, GroupChange, Output};
+use systole_types::message::beat::ClaimState;
+use systole_types::names::GroupId;
 
 impl Cluster {
     pub(crate) fn hands_up(&mut self, found: &[(GroupId, GroupCondition)]) {

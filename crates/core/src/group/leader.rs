@@ -2,14 +2,14 @@
 //! decides where the group runs.
 
 use super::{GroupState, ManagedGroup};
-use crate::api::signals::LeaderState;
+use crate::clock::CoreClock;
 use crate::cluster::Cluster;
-use crate::names::GroupId;
-use crate::status::FollowStatus;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::signals::LeaderState;
+use systole_types::names::GroupId;
+use systole_types::status::FollowStatus;
+use systole_types::time::Moment;
 
 /// If no peer leads, the check must report "not the leader" for this long before the group is stopped. An application
 /// that has just started reports that until it knows its role.

@@ -6,9 +6,9 @@
 use crate::cluster::Cluster;
 use crate::group::placement;
 use crate::group::safety::{self, SafeToTake, StartBlocker};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::{PeerPresence, PeerProtocol};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
 
 /// The action to take for a leftover group.
 enum LeftoverAction {

@@ -1,16 +1,16 @@
 //! Decides where a group should run. These functions change no state. See safety.rs for whether a start is safe.
 
-use crate::api::decision::SilenceTimeline;
 use crate::cluster::Cluster;
 use crate::group::reachability::ReachComparison;
 use crate::group::safety::SafeToTake;
 use crate::group::{GroupState, ManagedGroup, StopReason};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence};
-use crate::settings::{Failback, GroupSettings};
-use crate::status::TimeoutReason;
 use std::cmp::{Ordering, Reverse};
+use systole_types::api::decision::SilenceTimeline;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::settings::{Failback, GroupSettings};
+use systole_types::status::TimeoutReason;
 
 /// The decision for a group that runs on this node.
 #[derive(Debug, PartialEq, Eq)]

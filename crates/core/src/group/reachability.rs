@@ -3,16 +3,16 @@
 
 pub(crate) mod history;
 
-use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::safety::SafeToTake;
 use crate::group::{ManagedGroup, StopReason, placement};
-use crate::message::NodeState;
-use crate::message::beat::ClaimState;
-use crate::names::NodeName;
 use crate::peer::Peer;
 use std::cmp::Ordering;
 use std::time::Duration;
+use systole_types::api::output::Event;
+use systole_types::message::NodeState;
+use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
 
 /// A difference must last for three probes, because the nodes do not notice a dead host at the same instant. The router
 /// is probed every 150 ms, other neighbours in every seventh round.

@@ -1,17 +1,17 @@
 //! Reconciles each group: applies the placement and safety rules until its state no longer changes.
 
-use crate::api::command::SuggestedCommand::{Cleanup, EndMaintenance};
-use crate::api::job::{JobId, JobKind, JobOutcome};
-use crate::api::output::{Event, GroupChange};
 use crate::cluster::Cluster;
 use crate::group::placement::{self, ActivePlacement, StandbyPlacement};
 use crate::group::safety;
 use crate::group::{ActiveGroup, StopReason};
-use crate::message::NodeState;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::GroupId;
 use crate::node::commands::refusals;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use systole_types::api::command::SuggestedCommand::{Cleanup, EndMaintenance};
+use systole_types::api::job::{JobId, JobKind, JobOutcome};
+use systole_types::api::output::{Event, GroupChange};
+use systole_types::message::NodeState;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::GroupId;
 
 /// Maximum number of transitions of one group per input. A few are normal (want, then start); more would be a loop.
 const STEPS_MAX: usize = 4;

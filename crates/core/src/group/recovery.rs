@@ -2,16 +2,16 @@
 
 pub(crate) mod history;
 
-use crate::api::job::{JobKind, WarmState};
 use crate::cluster::Cluster;
 use crate::group::placement;
 use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::GroupId;
 use crate::peer::{Peer, PeerPresence};
-use crate::time::Moment;
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::job::{JobKind, WarmState};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::GroupId;
+use systole_types::time::Moment;
+use systole_types::time::ms;
 
 /// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to begin.
 const TURN: Duration = Duration::from_millis(500);

@@ -9,19 +9,19 @@ mod proof;
 
 pub(crate) use blocker::StartBlocker;
 
-use crate::api::input::RejectReason;
-use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::group::placement;
 use crate::group::reachability::{OutsideHostKind, ReachComparison};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
-use crate::quorum::vote::QuorumRule;
-use crate::status::TimeoutReason;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::input::RejectReason;
+use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
+use systole_types::status::TimeoutReason;
+use systole_types::time::Moment;
+use systole_types::vote::QuorumRule;
 
 /// Proof that a group may be started. It can only be created in this module, is not `Clone`, and is consumed by the
 /// start.

@@ -1,13 +1,13 @@
 //! The states of a group on this node, each with its own data. See transitions.rs for the transitions.
 
-use crate::api::cause::GroupCause;
-use crate::api::job::{JobKind, WarmState};
-use crate::api::output::GroupChange;
-use crate::message::beat::ClaimState;
-use crate::names::{Generation, NodeName, Sequence};
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::cause::GroupCause;
+use systole_types::api::job::{JobKind, WarmState};
+use systole_types::api::output::GroupChange;
+use systole_types::message::beat::ClaimState;
+use systole_types::names::{Generation, NodeName, Sequence};
+use systole_types::time::Moment;
 
 /// ```text
 ///              nothing runs          wish            take (*)

@@ -1,7 +1,7 @@
 //! The reasons for stopping a group on this node, and their messages.
 
-use crate::api::cause::StopCause;
-use crate::names::NodeName;
+use systole_types::api::cause::StopCause;
+use systole_types::names::NodeName;
 
 /// The reason why a group leaves this node.
 #[derive(Debug, Clone, PartialEq, Eq)]

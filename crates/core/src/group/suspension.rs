@@ -4,15 +4,15 @@
 //! (decision 45).
 
 use super::state::Suspension;
-use crate::api::network::ArpProbeMode;
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::placement::ActivePlacement;
 use crate::group::{Interruption, ManagedGroup, StopReason};
-use crate::message::beat::Fitness;
-use crate::names::Sequence;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::network::ArpProbeMode;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::beat::Fitness;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 /// The time for the peer's confirmation, once the interruption is over.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);

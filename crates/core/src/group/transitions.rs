@@ -4,15 +4,15 @@ use super::{
     ActiveGroup, DeferredFailure, GroupRelease, GroupState, GroupStep, LeftoverState, ManagedGroup, MoveOrder,
     StopReason,
 };
-use crate::api::cause::GroupCause;
-use crate::api::decision::GroupDecision;
-use crate::api::job::{GroupCondition, JobId, JobKind, JobOutcome};
-use crate::api::output::GroupChange;
 use crate::group::safety::SafeToTake;
-use crate::message::beat::ClaimState;
-use crate::names::NodeName;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::cause::GroupCause;
+use systole_types::api::decision::GroupDecision;
+use systole_types::api::job::{GroupCondition, JobId, JobKind, JobOutcome};
+use systole_types::api::output::GroupChange;
+use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
+use systole_types::time::Moment;
 
 /// The failure of a group that was found partly running during maintenance.
 const IN_PART: &str = "some of its resources are not running";

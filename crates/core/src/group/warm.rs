@@ -3,9 +3,9 @@
 mod reconcile;
 
 use super::{GroupState, GroupStep, ManagedGroup};
-use crate::api::job::{JobKind, JobOutcome, WarmState};
-use crate::api::output::GroupChange;
-use crate::time::Moment;
+use systole_types::api::job::{JobKind, JobOutcome, WarmState};
+use systole_types::api::output::GroupChange;
+use systole_types::time::Moment;
 
 impl ManagedGroup {
     /// Returns the job that releases the group. `Yield` leaves the warm services running.

@@ -1,7 +1,7 @@
 //! Heartbeat's `local` and `foreign` resource sets, always expressed from this node's point of view.
 
-use crate::message::LegacyGroupSet;
 use serde::{Deserialize, Serialize};
+use systole_types::message::LegacyGroupSet;
 
 /// A selection from the two halves of haresources: our home groups and the peer's. The peer's `local` is our `theirs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

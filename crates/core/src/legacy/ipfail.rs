@@ -4,9 +4,9 @@
 
 use crate::cluster::Cluster;
 use crate::legacy::{LegacyState, ResourceHalves};
-use crate::message::MessageBody;
-use crate::names::NodeName;
 use std::time::Duration;
+use systole_types::message::MessageBody;
+use systole_types::names::NodeName;
 
 /// The name of the Heartbeat client that this module emulates.
 const IPFAIL: &str = "ipfail";

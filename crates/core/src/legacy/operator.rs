@@ -3,12 +3,12 @@
 //! See node/progress.rs for how a command waits for its result.
 
 use super::standby::HandoverRefusal;
-use crate::api::input::GroupSelection;
-use crate::api::output::StandbyStep;
 use crate::cluster::Cluster;
 use crate::legacy::{LegacyHandover, ResourceHalves};
-use crate::message::MessageBody;
-use crate::settings::Failback;
+use systole_types::api::input::GroupSelection;
+use systole_types::api::output::StandbyStep;
+use systole_types::message::MessageBody;
+use systole_types::settings::Failback;
 
 /// Converts the command's argument to a set of groups.
 fn halves(which: GroupSelection) -> ResourceHalves {

@@ -2,9 +2,9 @@
 
 use crate::cluster::Cluster;
 use crate::legacy::{LEGACY_TIMEOUT, LegacyGroupState, LegacyState};
-use crate::message::beat::ClaimState;
-use crate::message::{MessageBody, NodeState};
-use crate::names::{GroupId, NodeName};
+use systole_types::message::beat::ClaimState;
+use systole_types::message::{MessageBody, NodeState};
+use systole_types::names::{GroupId, NodeName};
 
 impl LegacyState {
     /// Whether the protocol has assigned the group to this node.

@@ -2,18 +2,18 @@
 //!
 //! See legacy.rs for the protocol state, and peer/retransmission.rs for acknowledgements.
 
-use crate::api::output::{Event, StandbyStep};
 use crate::cluster::Cluster;
 use crate::group::StopReason;
 use crate::group::placement::{ActivePlacement, StandbyPlacement};
 use crate::group::safety::{ReleaseReason, StartBlocker, StartEvidence};
 use crate::legacy::{JoinPhase, LEGACY_TIMEOUT, LegacyHandover, LegacyState, ResourceHalves};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::message::{MessageBody, NodeState};
-use crate::names::NodeName;
 use crate::peer::{PeerPresence, PeerProtocol};
-use crate::settings::Failback;
-use crate::time::Moment;
+use systole_types::api::output::{Event, StandbyStep};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::message::{MessageBody, NodeState};
+use systole_types::names::NodeName;
+use systole_types::settings::Failback;
+use systole_types::time::Moment;
 
 impl Cluster {
     /// The peer's name, if this is a pair and the peer is alive and runs Heartbeat.
@@ -332,7 +332,7 @@ impl Cluster {
 
     pub(super) fn emit_standby_event(
         &mut self,
-        hold: crate::message::LegacyGroupSet,
+        hold: systole_types::message::LegacyGroupSet,
         step: StandbyStep,
         by_peer: bool,
     ) {

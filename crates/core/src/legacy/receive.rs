@@ -1,11 +1,11 @@
 //! Handles resource messages from a legacy peer. See protocol.rs for the steps that wait for groups or timers.
 
-use crate::api::output::{Event, StandbyStep};
 use crate::cluster::Cluster;
 use crate::legacy::{HandoverStep, JoinPhase, LegacyState, ResourceHalves, ResourceReport};
-use crate::message::{LegacyGroupSet, MessageBody};
-use crate::names::{NodeName, Sequence};
-use crate::settings::Failback;
+use systole_types::api::output::{Event, StandbyStep};
+use systole_types::message::{LegacyGroupSet, MessageBody};
+use systole_types::names::{NodeName, Sequence};
+use systole_types::settings::Failback;
 
 impl Cluster {
     /// Handles a legacy message that has passed the replay checks. Ignored if the sender runs Systole.

@@ -2,13 +2,13 @@
 //! release or start.
 
 use super::{LEGACY_TIMEOUT, LegacyState, ResourceHalves};
-use crate::message::MessageBody;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
-use crate::util::backoff::backoff_delay;
+use crate::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::time::Duration;
+use systole_types::message::MessageBody;
+use systole_types::time::Moment;
+use systole_types::util::backoff::backoff_delay;
 
 /// Heartbeat's timeout for the resource scripts during a standby.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -215,6 +215,6 @@ pub(crate) enum HandoverStep {
     Completed(ResourceHalves),
 }
 
-fn ask(hold: crate::message::LegacyGroupSet, info: &str) -> MessageBody {
+fn ask(hold: systole_types::message::LegacyGroupSet, info: &str) -> MessageBody {
     MessageBody::AskResources { hold, info: info.to_owned() }
 }

@@ -2,21 +2,21 @@
 
 pub(crate) mod refusals;
 
-use crate::api::input::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::MoveOrder;
 use crate::group::placement;
 use crate::legacy::operator as heartbeat;
-use crate::message::beat::ClaimState;
-use crate::names::NodeName;
 use crate::node::LifecycleStage;
 use crate::node::maintenance::commands as maintenance;
 use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, PendingMove};
 use crate::node::{report, restart};
 use crate::peer::{Peer, PeerPresence};
 use crate::replica::GrantOverride;
-use crate::time::Moment;
+use systole_types::api::input::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
+use systole_types::api::output::{Event, Output};
+use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
+use systole_types::time::Moment;
 
 /// Maximum number of move requests in progress. Further ones are refused.
 const PENDING_MAX: usize = 64;

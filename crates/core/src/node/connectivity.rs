@@ -6,8 +6,8 @@
 use super::links::Connectivity;
 use crate::cluster::Cluster;
 use crate::peer::Peer;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::time::Moment;
 
 /// The longest wait for a blocked port; classic spanning tree needs up to 50 s. After that, assume that router and peer
 /// are both down.

@@ -4,12 +4,12 @@
 //! wait for deadtime.
 
 use crate::cluster::Cluster;
-use crate::message::beat::{Beat, ClaimState, Fitness};
-use crate::message::{Message, MessageBody};
-use crate::names::Sequence;
 use crate::node::LifecycleStage;
 use crate::node::sending::SHUTDOWN_NOTICES;
-use crate::time::ms;
+use systole_types::message::beat::{Beat, ClaimState, Fitness};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::Sequence;
+use systole_types::time::ms;
 
 /// The offset of the crash notice above our newest sequence number. It exceeds what is sent before the notice is
 /// renewed, but is too small for a peer to treat as a suspicious jump.

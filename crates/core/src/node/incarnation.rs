@@ -1,12 +1,12 @@
 //! The current incarnation of this node, that is, this run of the daemon: its identity and lifecycle state.
 
-use crate::message::NodeState;
-use crate::names::{Generation, GroupId, NodeName, Sequence, Uuid};
-use crate::quorum::vote::QuorumRecord;
-use crate::replica::grant::GrantRecords;
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use systole_types::grant::GrantRecords;
+use systole_types::message::NodeState;
+use systole_types::names::{Generation, GroupId, NodeName, Sequence, Uuid};
+use systole_types::time::Moment;
+use systole_types::vote::QuorumRecord;
 
 /// The identity and the persisted state with which the daemon starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

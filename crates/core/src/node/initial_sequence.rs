@@ -1,7 +1,7 @@
 //! Chooses the initial sequence number of an incarnation.
 
-use crate::names::{Generation, Sequence, Uuid};
 use crate::peer::ACK_EVERY;
+use systole_types::names::{Generation, Sequence, Uuid};
 
 /// The lowest starting point. A hash of the identity adds up to `SPAN` to it.
 const LOWEST: u64 = 1 << 16;

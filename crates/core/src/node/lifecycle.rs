@@ -1,14 +1,14 @@
 //! The lifecycle of this node: becoming active, and shutting down cleanly.
 
-use crate::api::job::WarmState;
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
-use crate::message::NodeState;
-use crate::message::beat::ClaimState;
 use crate::node::{LifecycleStage, progress};
 use crate::peer::PeerPresence;
 use std::time::Duration;
+use systole_types::api::job::WarmState;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::NodeState;
+use systole_types::message::beat::ClaimState;
 
 /// The bounds on how long to stay up after a shutdown notice, so that a legacy peer can request it again. That peer
 /// asks within 250 ms, but acts only every one or two keepalives. Heartbeat itself stays for 2 s.

@@ -1,13 +1,13 @@
 //! Handles changes of the local links: opening, failure, carrier, and the power signal of serial cables.
 
 use super::links::Connectivity;
-use crate::api::input::AddressPlacement;
-use crate::api::output::Event;
-use crate::api::signals::PowerSignal;
 use crate::cluster::Cluster;
-use crate::names::{GroupId, LinkName};
 use crate::peer::{HostCheckState, LinkCarrierLoss};
 use std::time::Duration;
+use systole_types::api::input::AddressPlacement;
+use systole_types::api::output::Event;
+use systole_types::api::signals::PowerSignal;
+use systole_types::names::{GroupId, LinkName};
 
 /// A flapping cable must stay up for this long before its next loss suggests a power failure of the peer.
 const STABLE_AFTER: Duration = Duration::from_secs(5);

@@ -1,13 +1,13 @@
 //! The state of this node's links and interfaces.
 
-use crate::api::network::ExternalHost;
-use crate::api::signals::PowerSignal;
-use crate::names::{LinkName, NodeName};
-use crate::time::Moment;
-use crate::util::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use systole_types::api::network::ExternalHost;
+use systole_types::api::signals::PowerSignal;
+use systole_types::names::{LinkName, NodeName};
+use systole_types::time::Moment;
+use systole_types::util::small_map::SmallMap;
 
 /// Maximum number of unknown senders to report, so that a flood of names cannot fill the log or the memory.
 const STRANGERS_MAX: usize = 16;

@@ -6,11 +6,11 @@
 pub(crate) mod commands;
 mod lifecycle;
 
-use crate::message::beat::MaintenanceRecord;
-use crate::names::GroupId;
-use crate::time::{Moment, ms32};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::message::beat::MaintenanceRecord;
+use systole_types::names::GroupId;
+use systole_types::time::{Moment, ms32};
 
 /// The longest maintenance, whatever an operator or a peer requests.
 const LONGEST: Duration = Duration::from_secs(24 * 3600);

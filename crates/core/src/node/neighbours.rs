@@ -3,15 +3,15 @@
 //! Both nodes probe the neighbours on that network, above all the router, and compare their results. So a dead router
 //! or a sleeping client causes no move.
 
-use crate::api::network::{ExternalHost, NetworkRequest};
-use crate::api::output::Output;
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::group::reachability::{OutsideHostKind, ReachComparison};
-use crate::message::beat::{NeighbourReport, NeighbourResult};
-use crate::names::LinkName;
 use crate::peer::Peer;
-use crate::status::LinkPartition;
+use systole_types::api::network::{ExternalHost, NetworkRequest};
+use systole_types::api::output::Output;
+use systole_types::message::beat::{NeighbourReport, NeighbourResult};
+use systole_types::names::LinkName;
+use systole_types::status::LinkPartition;
 
 impl Cluster {
     /// Starts or stops the neighbour probes on each network where either node misses the other's heartbeats.

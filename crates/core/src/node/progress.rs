@@ -1,19 +1,19 @@
 //! Tracks the moves that operators have requested, and responds when they succeed, fail or time out.
 
-use crate::api::command::SuggestedCommand::{Reload, ShowStatus};
-use crate::api::input::ClusterResponse;
-use crate::api::network::{ArpProbeProgress, ArpProbeResult};
-use crate::api::output::Output;
 use crate::cluster::Cluster;
 use crate::group::MoveOrder;
 use crate::group::safety::{self, StartBlocker};
 use crate::legacy::operator as heartbeat;
-use crate::message::beat::ClaimState;
 use crate::node::commands::refusals::{replica_not_ready, why_nobody};
 use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, PendingMove};
 use crate::peer::Peer;
 use crate::replica::LocalReplica;
-use crate::time::Moment;
+use systole_types::api::command::SuggestedCommand::{Reload, ShowStatus};
+use systole_types::api::input::ClusterResponse;
+use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
+use systole_types::api::output::Output;
+use systole_types::message::beat::ClaimState;
+use systole_types::time::Moment;
 
 enum MoveProgress {
     Waiting,

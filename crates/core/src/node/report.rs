@@ -1,14 +1,14 @@
 //! Builds the snapshot of the cluster for `systole status`.
 
-use crate::api::network::{ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
-use crate::status::{
+use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::status::{
     ClusterStatus, GroupStatus, LinkStatus, LocalLinkStatus, NodeStatus, SilenceStatus, UnknownLocation,
 };
-use crate::time::ms;
+use systole_types::time::ms;
 
 pub(crate) fn status(cluster: &Cluster) -> ClusterStatus {
     ClusterStatus {

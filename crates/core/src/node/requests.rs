@@ -1,11 +1,11 @@
 //! The state of operator requests that are in progress.
 
-use crate::api::input::RequestId;
-use crate::names::{NodeName, Sequence};
 use crate::node::maintenance::MaintenanceState;
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::input::RequestId;
+use systole_types::names::{NodeName, Sequence};
+use systole_types::time::Moment;
 
 /// A move request times out after this long without any start or stop of its groups.
 pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(180);

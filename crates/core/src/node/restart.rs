@@ -3,21 +3,21 @@
 //! The node announces when it will be back, and exits once every live peer has confirmed that it waits. This module
 //! implements both sides. See group/leftovers.rs for how the next daemon adopts the groups.
 
-use crate::api::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
-use crate::api::input::{ClusterResponse, RequestId};
-use crate::api::network::ArpProbeMode;
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
-use crate::message::beat::{ClaimState, RestartWait};
-use crate::names::{NodeName, Sequence};
 use crate::node::LifecycleStage;
 use crate::node::progress;
 use crate::node::requests::PendingRestart;
 use crate::peer::{AnnouncedRestart, Peer, PeerProtocol};
-use crate::settings::timing::EXPIRED_WITHIN;
-use crate::time::Moment;
-use crate::time::{ms, ms32};
 use std::time::Duration;
+use systole_types::api::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
+use systole_types::api::input::{ClusterResponse, RequestId};
+use systole_types::api::network::ArpProbeMode;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::beat::{ClaimState, RestartWait};
+use systole_types::names::{NodeName, Sequence};
+use systole_types::settings::timing::EXPIRED_WITHIN;
+use systole_types::time::Moment;
+use systole_types::time::{ms, ms32};
 
 /// The longest wait for a restarting peer, whatever it announces. If its host dies meanwhile, the outage lasts this
 /// long.
@@ -80,7 +80,7 @@ impl Cluster {
         }
         // Without an expiring address, nothing would take the group out of service here if the daemon did not come
         // back.
-        let bare = |g: &crate::settings::GroupSettings| g.interfaces.is_empty() && g.probe == ArpProbeMode::Off;
+        let bare = |g: &systole_types::settings::GroupSettings| g.interfaces.is_empty() && g.probe == ArpProbeMode::Off;
         if let Some(group) = self.groups.iter().find(|g| g.claim_state().is_held() && bare(&g.settings)) {
             let label = group.settings.label();
             return Some(format!(

@@ -1,11 +1,11 @@
 //! Handles the end of a stall: discounts the lost time, and discards observations that may be out of date.
 
-use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::GroupState;
-use crate::names::Sequence;
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::output::Event;
+use systole_types::names::Sequence;
+use systole_types::time::ms;
 
 /// A stall of at least this length, and at least one keepalive, restarts the failure timeout of every peer.
 const LONG_STALL: Duration = Duration::from_millis(250);

@@ -1,11 +1,11 @@
 //! The retransmission buffer: sent messages that a legacy peer may request again.
 
-use crate::message::{Message, MessageBody};
-use crate::names::Sequence;
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 /// Maximum number of buffered messages, as in Heartbeat.
 const KEPT_MAX: usize = 500;

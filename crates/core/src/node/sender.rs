@@ -1,14 +1,14 @@
 //! Assigns sequence numbers to outgoing messages, and schedules and rate-limits heartbeats.
 
-use crate::api::output::Event;
-use crate::message::Message;
-use crate::names::Sequence;
+use crate::clock::CoreClock;
 use crate::node::retransmit::RetransmitBuffer;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
+use systole_types::api::output::Event;
+use systole_types::message::Message;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 /// Maximum number of unscheduled heartbeats per 100 ms. It is more than any decision needs, and bounds the traffic that
 /// a flood of changes or forged frames can cause.

@@ -1,20 +1,20 @@
 //! Builds and sends this node's messages. Heartbeats go out periodically, immediately after a change, and faster while
 //! a reply is awaited.
 
-use crate::api::input::Input;
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
-use crate::message::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_REPLICAS, Beat, ClaimState, PeerAck};
-use crate::message::beat::{
-    BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS,
-};
-use crate::message::{Message, MessageBody};
-use crate::names::{GroupId, NodeName, Sequence};
 use crate::peer::{Peer, PeerProtocol};
 use crate::replica::LocalReplica;
-use crate::time::{Moment, ms, ms32};
 use std::sync::Arc;
 use std::time::Duration;
+use systole_types::api::input::Input;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_REPLICAS, Beat, ClaimState, PeerAck};
+use systole_types::message::beat::{
+    BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS,
+};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{GroupId, NodeName, Sequence};
+use systole_types::time::{Moment, ms, ms32};
 
 /// The number of times that the shutdown notice is sent. It is not acknowledged, and losing it would delay the failover
 /// by deadtime.

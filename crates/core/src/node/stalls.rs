@@ -1,10 +1,10 @@
 //! Records stalls: periods in which this process did not run.
 
-use crate::names::Sequence;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
+use crate::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 /// A stall is reported in heartbeats for this long.
 const LATELY: Duration = Duration::from_secs(60);

@@ -1,11 +1,11 @@
 //! Builds the network part of a group's status, including the time needed to detect a failure of the active node.
 
-use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::peer::Peer;
-use crate::status::{DetectionLimit, DetectionTime, GroupNetwork};
 use std::time::Duration;
+use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
+use systole_types::status::{DetectionLimit, DetectionTime, GroupNetwork};
 
 pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
     let group = cluster.groups.get(index)?;

@@ -1,12 +1,12 @@
 //! Reports the failure and recovery of the quorum, and its effect on a group during a partition.
 
 use crate::cluster::Cluster;
-use crate::message::beat::ClaimState;
 use crate::peer::Peer;
-use crate::readiness::{SafeguardCheck, SafeguardHealth};
-use crate::status::PartitionStatus;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::message::beat::ClaimState;
+use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_types::status::PartitionStatus;
+use systole_types::time::Moment;
 
 /// The quorum is checked at most this often, because its check builds text.
 const PERIOD: Duration = Duration::from_millis(500);

@@ -1,10 +1,10 @@
 //! Tracks the uptime and downtime of one group. A failed start attempt does not end a period of downtime.
 
-use crate::names::NodeName;
-use crate::status::UptimePeriod;
-use crate::time::{Moment, ms};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use systole_types::names::NodeName;
+use systole_types::status::UptimePeriod;
+use systole_types::time::{Moment, ms};
 
 /// A run that fails within this time counts towards a crash loop. The default health check runs every 10 s.
 const SHORT: Duration = Duration::from_secs(15);

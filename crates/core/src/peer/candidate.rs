@@ -3,10 +3,10 @@
 //!
 //! See freshness.rs for that decision.
 
-use crate::message::{Message, MessageBody};
-use crate::names::{Generation, LinkName, Sequence};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{Generation, LinkName, Sequence};
 
 /// The largest jump in a live peer's sequence numbers that is accepted immediately. No peer sends this many messages
 /// within deadtime.

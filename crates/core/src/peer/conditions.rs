@@ -2,16 +2,16 @@
 //!
 //! Such a peer is not silent. See group/safety.rs for the effect on failover.
 
-use crate::api::input::RejectReason;
-use crate::api::output::Event;
 use crate::cluster::Cluster;
-use crate::message::beat::BEAT_VERSION;
-use crate::names::{LinkName, NodeName};
 use crate::peer::Peer;
 use crate::peer::RejectionStreak;
-use crate::status::PeerProblem;
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::input::RejectReason;
+use systole_types::api::output::Event;
+use systole_types::message::beat::BEAT_VERSION;
+use systole_types::names::{LinkName, NodeName};
+use systole_types::status::PeerProblem;
+use systole_types::time::ms;
 
 /// Linux sends a host at most one ICMP port unreachable per second (`icmp_ratelimit`), whatever the heartbeat rate.
 const ICMP_RATE_LIMIT: Duration = Duration::from_secs(1);

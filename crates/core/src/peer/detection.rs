@@ -3,21 +3,21 @@
 //! See signs.rs for the signs of failure, and group/safety.rs for whether a failover may follow.
 
 use super::signs::{FailureSign, SignEvaluation};
-use crate::api::decision::SilenceTimeline;
-use crate::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, HostCheckResult, NetworkRequest};
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::placement;
-use crate::message::MessageBody;
-use crate::names::NodeName;
-use crate::peer::fastdead::PROBE_PAUSE;
 use crate::peer::{HostCheckState, Peer, PeerPresence};
-use crate::quorum::vote::QuorumRule;
-use crate::settings::ClusterSettings;
-use crate::settings::timing::Timing;
-use crate::status::TimeoutReason;
-use crate::time::{Moment, ms};
 use std::time::Duration;
+use systole_types::api::decision::SilenceTimeline;
+use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, HostCheckResult, NetworkRequest};
+use systole_types::api::output::{Event, Output};
+use systole_types::fastdead::PROBE_PAUSE;
+use systole_types::message::MessageBody;
+use systole_types::names::NodeName;
+use systole_types::settings::ClusterSettings;
+use systole_types::settings::timing::Timing;
+use systole_types::status::TimeoutReason;
+use systole_types::time::{Moment, ms};
+use systole_types::vote::QuorumRule;
 
 /// The number of heartbeat requests sent in quick succession; at most fifty more follow until deadtime. More would
 /// overload a serial link, and the peer distrusts large jumps in sequence numbers.
@@ -31,12 +31,6 @@ const LEGACY_REQUESTS_MAX: u32 = 3;
 pub(crate) struct FastTimeout {
     pub(crate) verdict: TimeoutReason,
     pub(crate) after: Duration,
-}
-
-impl ClusterSettings {
-    pub(crate) fn is_pair(&self) -> bool {
-        self.nodes.len() == 2
-    }
 }
 
 impl Cluster {

@@ -2,12 +2,12 @@
 //!
 //! The peer's current claims replace this record once it has proven that it is live.
 
-use crate::message::beat::{Beat, ClaimState};
-use crate::message::{Message, MessageBody};
-use crate::names::{Generation, GroupId, Sequence};
 use crate::peer::Peer;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use systole_types::message::beat::{Beat, ClaimState};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{Generation, GroupId, Sequence};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FailedStops {

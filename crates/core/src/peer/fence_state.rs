@@ -1,7 +1,7 @@
 //! The progress of fencing one peer. See fencing.rs for when a peer is fenced.
 
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
+use systole_types::time::Moment;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PeerFencing {

@@ -3,17 +3,17 @@
 //!
 //! The hands process operates the devices. See group/safety.rs for the other conditions of a failover.
 
-use crate::api::command::SuggestedCommand::{Cleanup, TakeoverNow};
-use crate::api::network::NetworkRequest;
-use crate::api::output::{Event, FenceStep, Output};
 use crate::cluster::Cluster;
 use crate::group::safety::{self, StartBlocker};
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::{FenceProgress, Peer};
-use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::command::SuggestedCommand::{Cleanup, TakeoverNow};
+use systole_types::api::network::NetworkRequest;
+use systole_types::api::output::{Event, FenceStep, Output};
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::time::ms;
 
 /// When two nodes would fence each other, one of them waits this long.
 const FENCE_DELAY: Duration = Duration::from_secs(5);

@@ -2,17 +2,17 @@
 //!
 //! See window.rs for sequence numbers within one incarnation.
 
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
-use crate::message::{Message, MessageBody};
-use crate::names::{GroupId, LinkName, NodeName, Sequence};
 use crate::node::FAST_INTERVAL;
 use crate::peer::candidate::JUMP_MAX;
 use crate::peer::detection;
 use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
-use crate::settings::Failback;
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{GroupId, LinkName, NodeName, Sequence};
+use systole_types::settings::Failback;
+use systole_types::time::ms;
 
 /// The rate limit for reporting messages from old generations, of which an attacker could send any number.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);

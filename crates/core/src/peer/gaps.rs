@@ -2,10 +2,10 @@
 //!
 //! See fastdead.rs for the resulting timeout. The hands process persists seven days of statistics.
 
-use crate::peer::fastdead::ObservedGaps;
-use crate::time::{Moment, ms};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::fastdead::ObservedGaps;
+use systole_types::time::{Moment, ms};
 
 /// How often statistics are sent to the hands process. A new maximum is sent sooner, at most once per `REPORT_PAUSE`.
 const REPORT_EVERY: Duration = Duration::from_secs(600);

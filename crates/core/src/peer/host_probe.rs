@@ -2,19 +2,19 @@
 //!
 //! See `crate::host_probe` for the schedule, and signs.rs for when missing replies mean that a peer is dead.
 
-use super::signs::is_serial;
-use crate::api::network::{ArpProbeMode, HostCheckResult, NetworkRequest};
-use crate::api::output::Output;
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
-use crate::message::beat::{Claim, Fitness};
-use crate::message::{Message, MessageBody};
-use crate::names::{LinkName, NodeName};
-use crate::peer::probe_schedule::{HostProbeChange, HostProbeProtocol};
 use crate::peer::{HostCheckState, HostProbeState, Peer, ProbeOutage, SilenceTimer};
-use crate::status::HostProbeStatus;
-use crate::time::ms;
 use std::time::Duration;
+use systole_types::api::network::{ArpProbeMode, HostCheckResult, NetworkRequest};
+use systole_types::api::output::Output;
+use systole_types::message::beat::{Claim, Fitness};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::is_serial;
+use systole_types::names::{LinkName, NodeName};
+use systole_types::probe_schedule::{HostProbeChange, HostProbeProtocol};
+use systole_types::status::HostProbeStatus;
+use systole_types::time::ms;
 
 impl Cluster {
     /// Whether to probe the peer's host, mainly because this node would take over from it before deadtime.

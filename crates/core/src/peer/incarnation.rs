@@ -2,13 +2,13 @@
 //!
 //! A restart of the peer replaces it as a whole. See freshness.rs for which messages can start an incarnation.
 
-use crate::message::Message;
-use crate::message::beat::Beat;
-use crate::names::{Generation, NodeName, Sequence, Uuid};
 use crate::peer::ReceiveWindow;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use systole_types::message::Message;
+use systole_types::message::beat::Beat;
+use systole_types::names::{Generation, NodeName, Sequence, Uuid};
 
 /// Persist a peer's sequence number every 1,000 messages.
 const PERSIST_EVERY: u64 = 1000;

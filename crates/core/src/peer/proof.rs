@@ -2,11 +2,11 @@
 //! processed.
 
 use crate::cluster::Cluster;
-use crate::message::{Message, MessageBody};
-use crate::names::{NodeName, Sequence};
 use crate::peer::{Peer, PeerPresence};
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{NodeName, Sequence};
+use systole_types::time::Moment;
 
 /// The maximum number of deferred messages from an unproven peer. The oldest are dropped first.
 const KEPT_MAX: usize = 16;

@@ -2,20 +2,20 @@
 //!
 //! Decisions are made afterwards, when the cluster is reconciled.
 
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::group::GroupState;
-use crate::message::beat::{Beat, Claim, ClaimState, PeerAck};
-use crate::message::{Message, MessageBody, NodeState};
-use crate::names::{Generation, LinkName, NodeName, Sequence};
 use crate::node::before_first;
 use crate::peer::detection;
-use crate::peer::fastdead::ObservedGaps;
 use crate::peer::freshness::MessageFreshness;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
-use crate::quorum::vote::ThirdVoter;
-use crate::time::ms;
 use std::sync::Arc;
+use systole_types::api::output::{Event, Output};
+use systole_types::fastdead::ObservedGaps;
+use systole_types::message::beat::{Beat, Claim, ClaimState, PeerAck};
+use systole_types::message::{Message, MessageBody, NodeState};
+use systole_types::names::{Generation, LinkName, NodeName, Sequence};
+use systole_types::time::ms;
+use systole_types::vote::ThirdVoter;
 
 impl Cluster {
     /// Handles a received message. Returns false if no reconciliation is needed, as for a duplicate from another link.

@@ -3,13 +3,13 @@
 //! Their content is ignored, but they show that the peer is not dead (decision 16). The heart process attributes them
 //! to a peer; see group/safety.rs for their effect on failover.
 
-use crate::api::input::RejectReason;
-use crate::names::{Generation, LinkName};
+use crate::clock::CoreClock;
 use crate::peer::Peer;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::input::RejectReason;
+use systole_types::names::{Generation, LinkName};
+use systole_types::time::Moment;
 
 /// This many consecutive rejected frames indicate a misconfigured peer rather than corruption.
 const STREAK_MIN: u32 = 3;
@@ -87,10 +87,10 @@ impl Peer {
 #[cfg(test)]
 mod tests {
     use super::{RejectionStreak, UNKNOWN_SOURCE_MAX};
-    use crate::api::input::RejectReason;
-    use crate::names::LinkName;
-    use crate::time::Moment;
     use std::time::Duration;
+    use systole_types::api::input::RejectReason;
+    use systole_types::names::LinkName;
+    use systole_types::time::Moment;
 
     const FRESH: Duration = Duration::from_secs(10);
 

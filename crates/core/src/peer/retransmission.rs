@@ -2,12 +2,12 @@
 //!
 //! See window.rs for the receive window.
 
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
-use crate::message::{Message, MessageBody};
-use crate::names::{LinkName, NodeName, Sequence};
 use crate::node::RetransmitResponse;
 use crate::peer::PeerProtocol;
+use systole_types::api::output::{Event, Output};
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{LinkName, NodeName, Sequence};
 
 impl Cluster {
     /// Handles a message without a sequence number. It must be from the peer's current incarnation, so that older

@@ -11,16 +11,17 @@
 //! If no neighbour answers, `Carrier` waits for three missed heartbeats. See detection.rs for the conditions common to all
 //! signs, such as the ARP probe, and fastdead.rs for the timeouts.
 
-use crate::api::network::HostCheckResult;
 use crate::cluster::Cluster;
-use crate::names::LinkName;
-use crate::peer::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
-use crate::peer::probe_schedule::HostProbeProtocol;
 use crate::peer::{HostCheckState, LinkCarrierLoss, Peer, PeerLink, PeerProtocol, SilenceTimer};
-use crate::quorum::vote::QuorumRule;
-use crate::status::TimeoutReason;
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::network::HostCheckResult;
+use systole_types::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
+use systole_types::names::LinkName;
+use systole_types::names::is_serial;
+use systole_types::probe_schedule::HostProbeProtocol;
+use systole_types::status::TimeoutReason;
+use systole_types::time::Moment;
+use systole_types::vote::QuorumRule;
 
 /// A host's last frame arrives at most this long after it loses power.
 const IN_FLIGHT_TIME: Duration = Duration::from_millis(5);
@@ -301,9 +302,4 @@ impl Cluster {
         let steady = peer.links.states.iter().filter(|(link, sight)| self.is_steady(peer, link, sight));
         steady.map(|(_, sight)| sight.silence).fold(peer.heard.silence, SilenceTimer::shorter)
     }
-}
-
-/// Whether this is a serial link, which is named by its device path.
-pub(crate) fn is_serial(link: &LinkName) -> bool {
-    link.0.starts_with('/')
 }

@@ -2,14 +2,14 @@
 //!
 //! See detection.rs and signs.rs for when it is declared dead.
 
-use crate::api::network::HostCheckResult;
-use crate::names::{LinkName, Sequence};
-use crate::peer::probe_schedule::HostProbeProtocol;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
-use crate::util::small_map::SmallMap;
+use crate::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::network::HostCheckResult;
+use systole_types::names::{LinkName, Sequence};
+use systole_types::probe_schedule::HostProbeProtocol;
+use systole_types::time::Moment;
+use systole_types::util::small_map::SmallMap;
 
 /// The time since a peer's last message, excluding stalls during which this node could not receive.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

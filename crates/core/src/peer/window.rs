@@ -1,13 +1,13 @@
 //! The receive window for one incarnation of a peer: which sequence numbers have arrived, are missing, or need
 //! acknowledging.
 
-use crate::names::Sequence;
+use crate::clock::CoreClock;
 use crate::peer::candidate::JUMP_MAX;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 /// If more messages than this are lost at once, the window is reset without retransmission, as in Heartbeat.
 pub(crate) const MISSING_MAX: u64 = 250;

@@ -1,9 +1,9 @@
 //! How a witness daemon or a third node decides which of the two other nodes to exclude from the quorum.
 
-use crate::peer::fastdead::HOST_CHECK_TIME;
-use crate::quorum::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::fastdead::HOST_CHECK_TIME;
+use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 
 /// One of the two other nodes, as seen by the third voter.
 #[derive(Debug, Clone, Copy)]

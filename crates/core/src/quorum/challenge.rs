@@ -5,13 +5,13 @@
 
 pub(super) mod state;
 
-use crate::api::network::{ChallengeResult, ChallengeStep, NetworkRequest, StoreFault};
-use crate::api::output::Output;
 use crate::cluster::Cluster;
 use crate::peer::Peer;
-use crate::quorum::vote::{ChallengeResponse, StoreChallenge, ThirdVoter};
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::network::{ChallengeResult, ChallengeStep, NetworkRequest, StoreFault};
+use systole_types::api::output::Output;
+use systole_types::time::Moment;
+use systole_types::vote::{ChallengeResponse, StoreChallenge, ThirdVoter};
 
 /// The minimum time for which a passed challenge stays valid after the next one is due.
 const GRACE: Duration = Duration::from_secs(2);

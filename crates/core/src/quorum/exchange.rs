@@ -4,14 +4,14 @@
 
 use super::ballot::VoterView;
 use crate::cluster::Cluster;
-use crate::message::beat::{Beat, ClaimState};
-use crate::message::{Message, MessageBody};
 use crate::node::FAST_INTERVAL;
 use crate::peer::Peer;
-use crate::peer::fastdead::{HOST_CHECK_TIME, PROBE_PAUSE};
-use crate::quorum::vote::{ExclusionCause, ExclusionRequest, QuorumRule, ThirdVoter, Vote};
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::fastdead::{HOST_CHECK_TIME, PROBE_PAUSE};
+use systole_types::message::beat::{Beat, ClaimState};
+use systole_types::message::{Message, MessageBody};
+use systole_types::time::Moment;
+use systole_types::vote::{ExclusionCause, ExclusionRequest, QuorumRule, ThirdVoter, Vote};
 
 /// How long a standby repeats its vote request rapidly. It then uses regular heartbeats, since a partition may last for
 /// days.

@@ -2,15 +2,15 @@
 //!
 //! See ballot.rs and store_view.rs for the vote, and group/safety.rs for the other conditions of a failover.
 
-use crate::api::decision::SilenceTimeline;
 use crate::cluster::Cluster;
 use crate::group::safety::StartBlocker;
-use crate::message::beat::ClaimState;
-use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence};
-use crate::quorum::vote::{ExclusionCause, ExclusionRequest, NodeIndex, QuorumRule, ThirdVoter};
-use crate::status::TimeoutReason;
-use crate::time::Moment;
+use systole_types::api::decision::SilenceTimeline;
+use systole_types::message::beat::ClaimState;
+use systole_types::names::NodeName;
+use systole_types::status::TimeoutReason;
+use systole_types::time::Moment;
+use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, QuorumRule, ThirdVoter};
 
 impl Cluster {
     pub(super) fn node_index(&self, node: &NodeName) -> NodeIndex {

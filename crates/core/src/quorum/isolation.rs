@@ -5,10 +5,10 @@
 //! vote.
 
 use crate::cluster::Cluster;
-use crate::names::Sequence;
 use crate::peer::Peer;
-use crate::quorum::vote::{QuorumRule, ThirdVoter};
-use crate::time::Moment;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
+use systole_types::vote::{QuorumRule, ThirdVoter};
 
 impl Cluster {
     /// Whether this node needs a lease, has none, and reaches no voter that could grant one.

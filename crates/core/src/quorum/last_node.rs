@@ -7,8 +7,8 @@
 use super::RulePersistence;
 use crate::cluster::Cluster;
 use crate::peer::Peer;
-use crate::quorum::vote::{NodeIndex, QuorumRule, ThirdVoter};
 use std::time::Duration;
+use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
 /// How long a shutdown waits for the promise to be persisted.
 const PERSIST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -77,7 +77,7 @@ impl Cluster {
     }
 
     /// The node that has promised not to vote against the unreachable peer.
-    pub(super) fn spared_by(&self, silent: &Peer) -> Option<&crate::NodeName> {
+    pub(super) fn spared_by(&self, silent: &Peer) -> Option<&systole_types::NodeName> {
         let seat = Some(self.node_index(&silent.name));
         let other = self
             .peers

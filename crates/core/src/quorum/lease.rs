@@ -8,15 +8,15 @@
 
 use super::RulePersistence;
 use super::last_node::stays;
-use crate::api::network::ArpProbeMode;
-use crate::api::output::Event;
 use crate::cluster::Cluster;
 use crate::group::{Interruption, ManagedGroup, StopReason};
-use crate::message::beat::ClaimState;
 use crate::peer::Peer;
-use crate::quorum::vote::{NodeIndex, QuorumRule, ThirdVoter};
-use crate::time::{Moment, ms32};
 use std::time::Duration;
+use systole_types::api::network::ArpProbeMode;
+use systole_types::api::output::Event;
+use systole_types::message::beat::ClaimState;
+use systole_types::time::{Moment, ms32};
+use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
 /// How long the voters have to reply after a sign of failure. The addresses are then withdrawn 20 ms before the peer's
 /// host probe could trigger a failover.
@@ -81,7 +81,7 @@ impl Cluster {
         Some(WITHDRAWAL_GRACE.max(self.settings.timing.fastdead().floor()? / 2))
     }
 
-    /// The value for [`Vote::withdrawal_ms`](crate::quorum::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 unless the host
+    /// The value for [`Vote::withdrawal_ms`](systole_types::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 unless the host
     /// probe works for every live peer.
     pub(super) fn withdrawal_ms(&self) -> u32 {
         let noticed = |peer: &Peer| peer.host_probe.answers.map(|protocol| protocol.pace().missing_after());

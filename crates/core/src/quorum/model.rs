@@ -7,9 +7,9 @@
 mod daemon;
 mod store;
 
-use crate::quorum::vote::QuorumRule;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
+use systole_types::vote::QuorumRule;
 
 /// The model's parameters, in ticks. The lease counts from sending an acknowledged heartbeat, the timeout from the last
 /// one received.

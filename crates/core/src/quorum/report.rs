@@ -3,12 +3,12 @@
 use super::RulePersistence;
 use crate::cluster::Cluster;
 use crate::group::safety::StartBlocker;
-use crate::names::NodeName;
 use crate::peer::{Peer, PeerPresence};
-use crate::quorum::vote::{ExclusionCause, NodeIndex, QuorumRule, ThirdVoter};
-use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
-use crate::status::{QuorumStatus, VoterStatus};
-use crate::time::{Moment, ms};
+use systole_types::names::NodeName;
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::status::{QuorumStatus, VoterStatus};
+use systole_types::time::{Moment, ms};
+use systole_types::vote::{ExclusionCause, NodeIndex, QuorumRule, ThirdVoter};
 
 impl Cluster {
     pub(crate) fn quorum_status(&self) -> Option<QuorumStatus> {

@@ -2,13 +2,13 @@
 //! votes.
 
 use super::store_view::StoreIntent;
-use crate::api::network::{EntryOrigin, NetworkRequest};
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::node::FAST_INTERVAL;
-use crate::quorum::vote::{ExclusionCause, QuorumRule, StoreHead, ThirdVoter};
-use crate::time::{Moment, ms};
 use std::time::Duration;
+use systole_types::api::network::{EntryOrigin, NetworkRequest};
+use systole_types::api::output::{Event, Output};
+use systole_types::time::{Moment, ms};
+use systole_types::vote::{ExclusionCause, QuorumRule, StoreHead, ThirdVoter};
 
 /// How long the peer gets to renew an ageing lease before the store is used, so that a healthy pair creates no entries.
 const NODE_FIRST: Duration = Duration::from_millis(50);

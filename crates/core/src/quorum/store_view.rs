@@ -3,11 +3,11 @@
 //! Each entry can be created only once, and the node that creates it gets a lease. See store_requests.rs for when requests are
 //! made.
 
-use crate::api::network::{EntryOrigin, NewStoreEntry};
-use crate::quorum::vote::StoreHead;
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::network::{EntryOrigin, NewStoreEntry};
+use systole_types::time::Moment;
+use systole_types::vote::StoreHead;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct StoreView {

@@ -4,12 +4,12 @@
 //! A rule number is persisted before it is followed or announced. See vote.rs for the allowed steps.
 
 use super::RulePersistence;
-use crate::api::output::{Event, Output};
 use crate::cluster::Cluster;
 use crate::peer::{Peer, PeerPresence};
-use crate::quorum::vote::{QuorumRecord, QuorumRule, ThirdVoter, Vote};
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::output::{Event, Output};
+use systole_types::time::Moment;
+use systole_types::vote::{QuorumRecord, QuorumRule, ThirdVoter, Vote};
 
 /// How long a late witness is retried (ten attempts) before it counts as unreachable.
 const LOST_AFTER: Duration = Duration::from_secs(1);

@@ -3,17 +3,17 @@
 //! See ballot.rs for how it votes.
 
 use super::ballot::{Ballot, VoterView};
-use crate::message::beat::{BEAT_WITH_REPLICAS, BEAT_WITH_VOTE, Beat, PeerAck};
-use crate::message::{Message, MessageBody, NodeState};
-use crate::names::{Generation, NodeName, Sequence};
-use crate::quorum::vote::{NodeIndex, QuorumRule, StoreHead, Vote};
-use crate::replica::grant::{GrantAnnouncement, GrantRequest, GrantTerm, WitnessGrants};
 use crate::replica::grant_state::grant;
-use crate::status::WitnessedNode;
-use crate::time::{Moment, ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use systole_types::grant::{GrantAnnouncement, GrantRequest, GrantTerm, WitnessGrants};
+use systole_types::message::beat::{BEAT_WITH_REPLICAS, BEAT_WITH_VOTE, Beat, PeerAck};
+use systole_types::message::{Message, MessageBody, NodeState};
+use systole_types::names::{Generation, NodeName, Sequence};
+use systole_types::status::WitnessedNode;
+use systole_types::time::{Moment, ms};
+use systole_types::vote::{NodeIndex, QuorumRule, StoreHead, Vote};
 
 /// The witness of one pair. It needs only the node names, because their heartbeats carry the timing.
 #[derive(Debug, Clone)]

@@ -6,9 +6,9 @@ use super::promotion::PromotionDecision;
 use super::{GrantOverride, GrantPersistence, LocalReplica};
 use crate::cluster::Cluster;
 use crate::group::safety::StartBlocker;
-use crate::names::GroupId;
 use crate::peer::Peer;
-use crate::replica::grant::{GrantRequest, GrantTerm};
+use systole_types::grant::{GrantRequest, GrantTerm};
+use systole_types::names::GroupId;
 
 impl Cluster {
     /// The local replica of a group, and the peer that it replicates with.

@@ -3,10 +3,10 @@
 //! Every transition except `seize` is safe at any time and with a peer message of any age. See requests.rs for when each
 //! is taken.
 
-use crate::names::GroupId;
-use crate::quorum::vote::NodeIndex;
-use crate::replica::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, WriteGrant};
 use serde::{Deserialize, Serialize};
+use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, WriteGrant};
+use systole_types::names::GroupId;
+use systole_types::vote::NodeIndex;
 
 /// Seizing the grant skips at least this many terms, to get ahead of any term that the peer has reached meanwhile.
 const JUMP: u64 = 1000;

@@ -2,13 +2,13 @@
 //! See report.rs for why a write grant is missing.
 
 use crate::cluster::Cluster;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
-use crate::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
-use crate::replica::data::{DetailKind, ReplicaDetail};
-use crate::replica::grant::SyncState;
-use crate::status::{NodeDetail, ReplicationStatus};
-use crate::time::ms;
+use systole_types::grant::SyncState;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::replication::{DetailKind, ReplicaDetail};
+use systole_types::status::{NodeDetail, ReplicationStatus};
+use systole_types::time::ms;
 
 impl Cluster {
     /// The reason why a group that runs well on the peer must not be moved to this node.

@@ -7,10 +7,10 @@
 //! The transitions are the production code (`GrantState`, `grant`). systole-sim covers timing and operator overrides.
 
 use super::grant_state::{GrantState, grant};
-use crate::names::GroupId;
-use crate::quorum::vote::NodeIndex;
-use crate::replica::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, WriteGrant};
 use std::collections::BTreeSet;
+use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, WriteGrant};
+use systole_types::names::GroupId;
+use systole_types::vote::NodeIndex;
 
 /// The highest term explored: enough for the grant to go to one node, back to both, and to the other node.
 const TOP: u64 = 4;

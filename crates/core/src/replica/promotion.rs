@@ -1,15 +1,15 @@
 //! Compares the data of both nodes before a promotion, where the write grant alone cannot be trusted: no term is recorded, or this
 //! node has just started and its disk may have lost the end of the log. A comparison never replaces the grant.
-//! See data.rs for how two data states are ordered.
+//! See types/src/replication.rs for how two data states are ordered.
 
 use super::{GrantOverride, LocalReplica};
-use crate::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
 use crate::cluster::Cluster;
-use crate::message::beat::Fitness;
 use crate::peer::Peer;
-use crate::replica::data::{DataComparison, DetailKind};
-use crate::replica::grant::GrantRequest;
 use std::time::Duration;
+use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
+use systole_types::grant::GrantRequest;
+use systole_types::message::beat::Fitness;
+use systole_types::replication::{DataComparison, DetailKind};
 
 /// A database that starts at boot reports its position, or its crash recovery, within this time.
 const POSITION_TIMEOUT: Duration = Duration::from_secs(30);

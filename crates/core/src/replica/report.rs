@@ -3,14 +3,14 @@
 use super::promotion::PromotionDecision;
 use super::requests::GRANT_RESPONSE_TIMEOUT;
 use super::{GrantPersistence, LocalReplica};
-use crate::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, TakeoverNow};
-use crate::api::output::{Event, ReplicationChange};
 use crate::cluster::Cluster;
-use crate::message::beat::Fitness;
 use crate::node::progress::asked_at;
 use crate::peer::Peer;
-use crate::replica::grant::{GrantArbiter, GrantRequest, SyncState};
-use crate::status::ReplicationStatus;
+use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, TakeoverNow};
+use systole_types::api::output::{Event, ReplicationChange};
+use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
+use systole_types::message::beat::Fitness;
+use systole_types::status::ReplicationStatus;
 
 impl Cluster {
     pub(super) fn emit_replica_event(&mut self, index: usize, change: ReplicationChange) {

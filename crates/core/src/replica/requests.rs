@@ -4,17 +4,17 @@
 
 use super::promotion::PromotionDecision;
 use super::{GrantOverride, GrantPersistence, LocalReplica};
-use crate::api::network::NetworkRequest;
-use crate::api::output::{Output, ReplicationChange};
 use crate::cluster::Cluster;
 use crate::group::safety::{self, StartBlocker};
-use crate::message::beat::ClaimState;
-use crate::names::GroupId;
 use crate::node::FAST_INTERVAL;
 use crate::peer::Peer;
-use crate::replica::grant::{GrantArbiter, GrantRecord, GrantRecords, GrantRequest, GrantTerm, SyncState};
-use crate::time::Moment;
 use std::time::Duration;
+use systole_types::api::network::NetworkRequest;
+use systole_types::api::output::{Output, ReplicationChange};
+use systole_types::grant::{GrantArbiter, GrantRecord, GrantRecords, GrantRequest, GrantTerm, SyncState};
+use systole_types::message::beat::ClaimState;
+use systole_types::names::GroupId;
+use systole_types::time::Moment;
 
 /// How long a reachable peer has to answer a grant request before the witness is asked. The peer's disk may be full.
 pub(super) const GRANT_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,15 +3,15 @@
 //! See requests.rs for the write grant. The hands process runs the replica script.
 
 use super::{GrantPersistence, LocalReplica};
-use crate::api::input::{ClusterResponse, RequestId};
-use crate::api::output::{Output, ReplicationChange};
 use crate::cluster::Cluster;
-use crate::message::beat::{Claim, ClaimState, Fitness};
-use crate::names::GroupId;
 use crate::peer::Peer;
-use crate::replica::data::DetailKind;
-use crate::replica::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
 use std::time::Duration;
+use systole_types::api::input::{ClusterResponse, RequestId};
+use systole_types::api::output::{Output, ReplicationChange};
+use systole_types::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
+use systole_types::message::beat::{Claim, ClaimState, Fitness};
+use systole_types::names::GroupId;
+use systole_types::replication::DetailKind;
 
 /// The primary replicates synchronously once the replica lags by no more than this.
 const NEAR_BYTES: u64 = 16 << 20;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use systole_config::Configuration;
-use systole_core::Failback;
+use systole_types::Failback;
 
 /// The `PATH` of scripts.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -209,7 +209,7 @@ fn instance(group: &str, word: &str) -> String {
     let clean = |text: &str| -> String {
         text.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '_' }).take(80).collect()
     };
-    let digest = systole_core::GroupId::of_key(&format!("{group} {word}"));
+    let digest = systole_types::GroupId::of_key(&format!("{group} {word}"));
     format!("{}-{digest}", clean(word))
 }
 

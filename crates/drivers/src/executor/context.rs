@@ -6,10 +6,10 @@ use super::standby::StandbyFindings;
 use crate::network::ServiceNetwork;
 use crate::services::ServiceReporter;
 use crate::work::TaskReport;
-use systole_core::{GroupId, Input, JobId, JobOutcome};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
 use systole_protocol::text::clean;
+use systole_types::{GroupId, Input, JobId, JobOutcome};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The context of every group's runner.

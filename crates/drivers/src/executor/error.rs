@@ -5,7 +5,7 @@ use crate::agent::ActionFailure;
 use crate::network::NetworkError;
 use std::net::IpAddr;
 use systole_config::address::AddressError;
-use systole_core::JobOutcome;
+use systole_types::JobOutcome;
 
 /// The reason why a member did not start.
 #[derive(Debug, thiserror::Error)]

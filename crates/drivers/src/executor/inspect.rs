@@ -5,8 +5,8 @@ use super::runner::{GroupPresence, GroupRunner};
 use crate::agent::AgentStatus;
 use crate::monitor;
 use crate::network::kernel;
-use systole_core::GroupCondition;
 use systole_protocol::bridge::LogLevel;
+use systole_types::GroupCondition;
 
 impl GroupRunner {
     /// Queries every member. As in Heartbeat, a script whose status fails is ignored. An OCF agent whose monitor fails

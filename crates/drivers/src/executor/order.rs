@@ -3,8 +3,8 @@
 
 use super::member::GroupMember;
 use super::runner::GroupRunner;
-use systole_core::{JobKind, JobOutcome};
 use systole_protocol::bridge::LogLevel;
+use systole_types::{JobKind, JobOutcome};
 
 /// The order of a stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

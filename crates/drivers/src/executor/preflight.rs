@@ -16,10 +16,10 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::{AddressSpec, Configuration, Resource, ResourceGroup};
-use systole_core::readiness::SafeguardHealth;
-use systole_core::readiness::standby::StandbyFault;
 use systole_host::timer::FixedTimer;
 use systole_protocol::{FindingKey, FindingKind};
+use systole_types::readiness::SafeguardHealth;
+use systole_types::readiness::standby::StandbyFault;
 use tokio::time::sleep;
 
 /// The delay before the first check, to avoid adding load during boot.

@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use systole_config::{ResourceChanges, ResourceGroup};
-use systole_core::{GroupId, JobOutcome};
 use systole_host::state;
 use systole_protocol::bridge::LogLevel;
+use systole_types::{GroupId, JobOutcome};
 
 /// The file with the group definitions. It is in the run directory, so a reboot clears it.
 const FILE: &str = "lines";

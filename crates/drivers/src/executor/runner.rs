@@ -19,10 +19,10 @@ use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use systole_config::ResourceGroup;
 use systole_config::address::AddressSpec;
-use systole_core::{ArpProbeResult, GroupId, Input, JobKind, JobOutcome, NodeName};
 use systole_host::machine::processes::LeftoverGroup;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::DecisionStage;
+use systole_types::{ArpProbeResult, GroupId, Input, JobKind, JobOutcome, NodeName};
 use tokio::time::Instant;
 
 /// The interval for polling a group that could not be stopped.

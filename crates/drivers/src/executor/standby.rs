@@ -2,9 +2,9 @@
 
 use crate::task::Locked;
 use crate::work::TaskReport;
-use systole_core::readiness::SafeguardHealth;
-use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 use systole_protocol::{Finding, FindingKey};
+use systole_types::readiness::SafeguardHealth;
+use systole_types::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Turns the results of this node's checks of itself into evidence and findings.

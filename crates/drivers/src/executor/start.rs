@@ -13,11 +13,11 @@ use crate::native::mailto::MailOccasion;
 use crate::services::ServiceActivity;
 use crate::task::poll_until;
 use std::time::Duration;
-use systole_core::JobOutcome;
 use systole_host::machine::processes::ticks_now;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::{DecisionStage, StageKind};
 use systole_sys::wait::monotonic_ns;
+use systole_types::JobOutcome;
 
 /// How many times a start is retried after being killed from outside.
 const KILLED_MAX: usize = 2;

@@ -12,11 +12,11 @@ use crate::services::ServiceActivity;
 use crate::task::poll_until;
 use rustix::process::Signal;
 use std::time::Duration;
-use systole_core::JobOutcome;
 use systole_host::machine::processes::LeftoverGroup;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::decision::{DecisionStage, StageKind};
 use systole_sys::wait::monotonic_ns;
+use systole_types::JobOutcome;
 use tokio::time::Instant;
 
 /// The delays between stop attempts. The last is Heartbeat's; the first are shorter because many faults are brief.

@@ -7,7 +7,7 @@ use super::secrets::Secrets;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use systole_config::fence::{SecretValue, is_secret};
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// A fence agent with its input.
 pub struct FenceAgent {

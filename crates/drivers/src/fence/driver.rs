@@ -10,7 +10,7 @@ use std::fmt;
 use std::time::Duration;
 use systole_config::Configuration;
 use systole_config::fence::{FenceDevice, FenceMethod};
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The delay between off and on. A power supply could bridge a shorter gap and keep the node running.
 pub const POWER_CYCLE_DELAY: Duration = Duration::from_secs(5);

@@ -2,10 +2,10 @@
 
 use super::driver::{FOREIGN, FenceDriver, PowerState};
 use crate::work::TaskReport;
-use systole_core::NodeName;
-use systole_core::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
 use systole_protocol::time::{ms, span};
 use systole_protocol::{FenceDeviceStatus, Finding, FindingKey, FindingKind};
+use systole_types::NodeName;
+use systole_types::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
 use tokio::time::Instant;
 
 /// The health of one fence device.

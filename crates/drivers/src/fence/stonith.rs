@@ -8,8 +8,8 @@ use super::secrets::{OUTPUT_MAX, Secrets, text_of};
 use std::path::PathBuf;
 use systole_config::fence::SecretValue;
 use systole_config::find_node;
-use systole_core::NodeName;
 use systole_protocol::text::clean;
+use systole_types::NodeName;
 
 /// A stonith plugin with its parameters.
 pub struct StonithPlugin {

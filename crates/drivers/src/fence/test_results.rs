@@ -7,10 +7,10 @@ use crate::task::Locked;
 use crate::work::TaskReport;
 use std::path::{Path, PathBuf};
 use systole_config::{Configuration, NodeFence};
-use systole_core::NodeName;
-use systole_core::level::StorageKind;
 use systole_host::state::fences;
 use systole_protocol::{Finding, FindingKind};
+use systole_types::NodeName;
+use systole_types::level::StorageKind;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// Monitors the test results for the devices of one peer.

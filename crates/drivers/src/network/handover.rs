@@ -18,8 +18,8 @@ use crate::task::{Locked, Task};
 use rules::{FORWARDS, HandoverInterface};
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
-use systole_core::{GroupId, NodeName};
 use systole_host::timer::FixedTimer;
+use systole_types::{GroupId, NodeName};
 use tokio::task::JoinHandle;
 
 /// The duration of the ARP probe for the peer, which replies immediately.

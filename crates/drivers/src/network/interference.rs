@@ -4,8 +4,8 @@ use super::snapshot::Subnet;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
-use systole_core::GroupId;
 use systole_host::rate_limit::SlidingWindow;
+use systole_types::GroupId;
 
 /// A kind of interference by another program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use systole_config::Configuration;
-use systole_core::{HostCheckResult, Input, LinkName, NetworkResponse, NodeName};
 use systole_protocol::bridge::ToHeart;
+use systole_types::{HostCheckResult, Input, LinkName, NetworkResponse, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 

@@ -18,7 +18,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use systole_config::address::AddressSpec;
-use systole_core::ArpProbeResult;
+use systole_types::ArpProbeResult;
 
 /// A host that has passed the proxy ARP test is not tested again for this long.
 const TRUSTED: Duration = Duration::from_secs(60);

@@ -10,9 +10,9 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use systole_config::address::AddressSpec;
-use systole_core::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 use systole_host::links::resolve;
 use systole_sys::syn::{PortState, SynProbe};
+use systole_types::readiness::service::{ServiceResponse, ServiceResults, ServiceTarget};
 use tokio::time::sleep;
 
 /// The pauses before answers are read. They wait in the socket, so a stall of this process loses none.

@@ -9,8 +9,8 @@ use crate::work::{GroupExecutor, TaskReport};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
-use systole_core::{GroupCondition, Input, JobId, JobKind, JobOutcome};
 use systole_protocol::decision::StageKind;
+use systole_types::{GroupCondition, Input, JobId, JobKind, JobOutcome};
 
 #[test]
 fn label_and_broadcast_are_as_written_or_as_the_agent_has_them() {

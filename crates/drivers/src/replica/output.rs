@@ -1,9 +1,9 @@
 //! Parses the output of a replica script: `key: value` lines, and the last line of `fit`.
 
-use systole_core::GroupId;
-use systole_core::replica::data::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
-use systole_core::replica::grant::SyncState;
 use systole_protocol::text::clean;
+use systole_types::GroupId;
+use systole_types::grant::SyncState;
+use systole_types::replication::{DetailKind, LogPosition, ReplicaDetail, ReplicaFacts};
 
 const TEXT_MAX: usize = 400;
 /// The limit on details of one kind, and on locations of diverged data.

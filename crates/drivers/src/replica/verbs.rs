@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 use systole_config::{Configuration, LinkConfig, ResourceGroup};
-use systole_core::replica::grant::SyncState;
 use systole_protocol::text::clean;
+use systole_types::grant::SyncState;
 use tokio::sync::watch;
 
 /// The timeout of a verb. `fit` may wait up to ten seconds for its result to change.

@@ -4,8 +4,8 @@
 use super::namespace::StoreRow;
 use super::{StoreError, WitnessClient, digits, draw, random_token};
 use std::time::{Duration, Instant};
-use systole_core::quorum::vote::{NodeIndex, StoreChallenge};
-use systole_core::{ChallengeResult, ChallengeStep, StoreFault};
+use systole_types::vote::{NodeIndex, StoreChallenge};
+use systole_types::{ChallengeResult, ChallengeStep, StoreFault};
 
 /// A store that checks first and writes later lets both writers win in most races, but not in all.
 const RACES: u64 = 20;

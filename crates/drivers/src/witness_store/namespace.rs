@@ -6,8 +6,8 @@
 
 use super::{RowListing, StoreError, WitnessClient, digits, random_token};
 use std::time::Duration;
-use systole_core::quorum::vote::NodeIndex;
-use systole_core::{GroupId, NodeName, StoreFault};
+use systole_types::vote::NodeIndex;
+use systole_types::{GroupId, NodeName, StoreFault};
 
 /// The listing of an object store has a thousand names, which is enough for the rows of 16 clusters.
 const NAMESPACES: u64 = 16;

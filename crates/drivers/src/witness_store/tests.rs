@@ -190,7 +190,7 @@ async fn two_clusters_in_one_directory_do_not_see_each_others_numbers() {
 
 #[tokio::test]
 async fn the_challenge_passes_in_one_directory_and_fails_in_a_copy_of_it() {
-    use systole_core::ChallengeResult::{Failed, Posted, Verified};
+    use systole_types::ChallengeResult::{Failed, Posted, Verified};
     let place = tempfile::tempdir().unwrap();
     let copy = tempfile::tempdir().unwrap();
     let [mut alpha, mut beta] = mounted(place.path());

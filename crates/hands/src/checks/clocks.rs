@@ -4,11 +4,11 @@
 use crate::control::compare::PeerExchange;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_core::NodeName;
 use systole_drivers::work::TaskReport;
 use systole_protocol::time::span;
 use systole_protocol::{Finding, FindingKind};
 use systole_sys::wait::wall_ms;
+use systole_types::NodeName;
 use tokio::sync::mpsc::UnboundedSender;
 
 const MINUTE_MS: u64 = 60_000;

@@ -7,7 +7,6 @@ use crate::persist::writer::StateFileWriter;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use systole_core::{GroupId, NodeName};
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_drivers::work::TaskReport;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
@@ -15,6 +14,7 @@ use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::text::several;
 use systole_protocol::time::LocalTimestamp;
 use systole_protocol::{Finding, FindingKind};
+use systole_types::{GroupId, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 

@@ -3,12 +3,12 @@
 use std::net::IpAddr;
 use std::time::Duration;
 use systole_config::{Configuration, StoreLocation, WitnessConfig};
-use systole_core::NodeName;
 use systole_drivers::witness_store::etcd::EtcdStore;
 use systole_drivers::work::TaskReport;
 use systole_host::links::resolve;
 use systole_host::machine::host_facts::interfaces;
 use systole_protocol::{Finding, FindingKind};
+use systole_types::NodeName;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use systole_config::{Configuration, common_lines, former_common_lines};
-use systole_core::status::NodeStatus;
-use systole_core::{MessageBody, NodeName, NodeState};
 use systole_host::rate_limit::SlidingWindow;
 use systole_protocol::bridge::ToHeart;
 use systole_protocol::{ConfigComparison, NodeConfigLines as Told, NodeHistory};
 use systole_sys::wait::wall_ms;
+use systole_types::status::NodeStatus;
+use systole_types::{MessageBody, NodeName, NodeState};
 use tokio::sync::broadcast;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, timeout};
@@ -51,7 +51,7 @@ enum FetchError {
     Malformed(NodeName),
 }
 
-/// The lines as version 0.2 reads the same files: see [`systole_core::FormerReading`].
+/// The lines as version 0.2 reads the same files: see [`systole_types::FormerReading`].
 #[derive(Debug)]
 struct FormerLines {
     digest: u32,

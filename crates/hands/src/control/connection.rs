@@ -3,7 +3,6 @@
 use super::ControlContext;
 use std::io;
 use std::time::Duration;
-use systole_core::{ClusterRequest, ClusterResponse};
 use systole_drivers::lines;
 use systole_drivers::requests::{CachedStatus, HeartRequest};
 use systole_protocol::decision::GroupDecisions;
@@ -13,6 +12,7 @@ use systole_protocol::{
     ControlReply, ControlRequest, ControlResponse, HandsRequest, REQUEST_MAX, RequestKind, parse_request, refused,
     resolve_group,
 };
+use systole_types::{ClusterRequest, ClusterResponse};
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedWriteHalf, UCred};
@@ -27,7 +27,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 #[error("unknown node {node}; the nodes are {known}")]
 struct UnknownNodeError {
-    node: systole_core::NodeName,
+    node: systole_types::NodeName,
     known: String,
 }
 

@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use systole_core::api::output::GroupChange;
-use systole_core::{Event, GroupDecision, GroupId};
 use systole_host::state;
 use systole_protocol::GroupCounters;
 use systole_protocol::decision::{
     DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
 };
 use systole_sys::wait::monotonic_ns;
+use systole_types::api::output::GroupChange;
+use systole_types::{Event, GroupDecision, GroupId};
 
 const FILE: &str = "decisions";
 /// The delay before saving, so that groups which move together cause one write.

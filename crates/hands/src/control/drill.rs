@@ -8,10 +8,10 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::time::Duration;
-use systole_core::{ClusterRequest, ClusterResponse, NodeName};
 use systole_drivers::requests::HeartRequest;
 use systole_drivers::work::TaskReport;
 use systole_protocol::bridge::LogLevel;
+use systole_types::{ClusterRequest, ClusterResponse, NodeName};
 use tokio::sync::mpsc::{Sender, UnboundedSender};
 use tokio::sync::oneshot;
 

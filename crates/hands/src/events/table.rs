@@ -4,13 +4,13 @@
 //! Many of these lines come from Heartbeat. The `tell` messages may be reworded.
 
 use super::{EventTexts, Importance, TemplateValues};
-use systole_core::Event::{self, *};
-use systole_core::api::output::GroupChange::*;
-use systole_core::api::output::MaintenanceStep::*;
-use systole_core::api::output::{FenceStep, ReplicationChange, StandbyStep};
-use systole_core::{ArpProbeResult, Assertion, NodeState, QuorumRule, RejectReason};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::time::{seconds, span};
+use systole_types::Event::{self, *};
+use systole_types::api::output::GroupChange::*;
+use systole_types::api::output::MaintenanceStep::*;
+use systole_types::api::output::{FenceStep, ReplicationChange, StandbyStep};
+use systole_types::{ArpProbeResult, Assertion, NodeState, QuorumRule, RejectReason};
 
 /// Defines `row`. Each entry has a pattern, extra template values, one or more `log LEVEL "line"`, and at most one
 /// `tell WEIGHT "message"`. The first match wins, and the compiler rejects an event without an entry.

@@ -3,7 +3,7 @@
 
 use super::EventFormatter;
 use std::path::Path;
-use systole_core::Event;
+use systole_types::Event;
 
 #[test]
 fn log_and_people_get_the_sentences_of_the_snapshot() {

@@ -2,9 +2,9 @@
 
 use super::Inbox;
 use std::time::Instant;
-use systole_core::{MessageBody, NodeName, ObservedGaps};
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_protocol::bridge::ToHeart;
+use systole_types::{MessageBody, NodeName, ObservedGaps};
 
 impl Inbox {
     pub(super) fn heard_from_peer(&mut self, from: NodeName, body: MessageBody) {

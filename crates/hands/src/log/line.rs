@@ -1,10 +1,10 @@
 //! A sanitised log line of bounded length, and its Heartbeat and JSON formats.
 
 use serde::Serialize;
-use systole_core::Event;
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::clean;
 use systole_protocol::time::LocalTimestamp;
+use systole_types::Event;
 
 /// The maximum length in bytes, including the header. Syslog daemons truncate at the same length.
 pub const LINE_MAX: usize = 2048;

@@ -9,11 +9,11 @@ use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
-use systole_core::{Event, LinkName, NodeName};
 use systole_drivers::testing::{LONG, block_until};
 use systole_protocol::bridge::LogLevel;
 use systole_protocol::text::clean;
 use systole_sys::localtime::local_time;
+use systole_types::{Event, LinkName, NodeName};
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()

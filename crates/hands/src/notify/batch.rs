@@ -5,11 +5,11 @@ use super::topic::NotifyTopic;
 use crate::events::{EventFormatter, Importance, ReportedEvent};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::api::output::{GroupChange, MaintenanceStep};
-use systole_core::{Event, NodeName, NodeState};
 use systole_host::timer::FixedTimer;
 use systole_protocol::text::{clean, several};
 use systole_protocol::time::span;
+use systole_types::api::output::{GroupChange, MaintenanceStep};
+use systole_types::{Event, NodeName, NodeState};
 use tokio::time::Instant;
 
 /// A batch ends after this long without an event.

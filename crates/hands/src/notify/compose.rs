@@ -7,13 +7,13 @@ use super::troubleshooting::{self, HelpSection};
 use crate::events::{EventFormatter, ReportedEvent};
 use serde::Serialize;
 use std::fmt::Write as _;
-use systole_core::api::output::GroupChange;
-use systole_core::{ClusterStatus, Event, NodeName};
 use systole_protocol::NodeFindings;
 use systole_protocol::exit;
 use systole_protocol::health;
 use systole_protocol::text::clean;
 use systole_protocol::time::{LocalTimestamp, span};
+use systole_types::api::output::GroupChange;
+use systole_types::{ClusterStatus, Event, NodeName};
 
 /// Limits on the number of problems and on text lengths in bytes. They keep a notification readable, and within one
 /// curl option (100 KiB) and one environment variable (128 KiB).

@@ -5,10 +5,10 @@ use super::ledger::NotificationDraft;
 use crate::events::ReportedEvent;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use systole_core::status::UptimePeriod;
-use systole_core::{ClusterStatus, Event, NodeState};
 use systole_host::timer::FixedTimer;
 use systole_protocol::health::availability::{GroupAvailability, availability};
+use systole_types::status::UptimePeriod;
+use systole_types::{ClusterStatus, Event, NodeState};
 use tokio::time::Instant;
 
 /// The preferred node's head start: longer than a delivery, but too short to matter to an operator.

@@ -6,10 +6,10 @@ use super::topic::NotifyTopic;
 use crate::events::{Importance, ReportedEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
-use systole_core::api::output::GroupChange;
-use systole_core::{ClusterStatus, Event, NodeName, NodeState};
 use systole_host::timer::FixedTimer;
 use systole_protocol::health::availability::{GroupAvailability, availability};
+use systole_types::api::output::GroupChange;
+use systole_types::{ClusterStatus, Event, NodeName, NodeState};
 use tokio::time::Instant;
 
 const HOUR: Duration = Duration::from_secs(3600);

@@ -2,8 +2,8 @@
 //! announce them.
 
 use crate::events::Importance;
-use systole_core::readiness::Safeguard;
-use systole_core::{Event, QuorumRule};
+use systole_types::readiness::Safeguard;
+use systole_types::{Event, QuorumRule};
 
 /// Tracks whether the witness is unhealthy or has no vote.
 #[derive(Debug, Default)]

@@ -9,15 +9,15 @@ mod subjects;
 
 use super::*;
 use std::sync::Mutex;
-use systole_core::api::output::GroupChange;
-use systole_core::{
-    ClaimState, Event, Fitness, GroupId, LinkName, NodeName, NodeState, UnknownLocation as Whereabouts,
-};
 use systole_drivers::peer_messages::PeerMessage;
 use systole_drivers::testing::{address, configuration};
 use systole_protocol::bridge::ToHeart;
 use systole_protocol::samples;
 use systole_protocol::{Finding, FindingKind};
+use systole_types::api::output::GroupChange;
+use systole_types::{
+    ClaimState, Event, Fitness, GroupId, LinkName, NodeName, NodeState, UnknownLocation as Whereabouts,
+};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::sleep;
 
@@ -191,7 +191,7 @@ async fn outage_always_leads_the_title() {
         status.groups[0].owners.clear();
         let groups = Vec::new();
         let unaware = Vec::new();
-        let peace = systole_core::status::MaintenanceStatus { left_ms: 60_000, groups, why: "cable".into(), unaware };
+        let peace = systole_types::status::MaintenanceStatus { left_ms: 60_000, groups, why: "cable".into(), unaware };
         status.maintenance = Some(peace);
     });
     beta.told(gone());
@@ -357,7 +357,7 @@ fn what_concerns_hundreds_of_groups_reaches_everybody() {
     let other = |number: usize| {
         let key = format!("IPaddr2::10.9.{}.{}/24/eth0:{number}", number / 200, number % 200);
         // Each group has a different problem, so none are merged.
-        systole_core::status::GroupStatus { left_failed: Some(key.clone()), key, owners: Vec::new(), ..group.clone() }
+        systole_types::status::GroupStatus { left_failed: Some(key.clone()), key, owners: Vec::new(), ..group.clone() }
     };
     status.groups = (0..600).map(other).collect();
     let found = systole_protocol::NodeFindings::default();

@@ -5,11 +5,11 @@ use super::batch::{BatchedEvent, EventBatch};
 use super::ledger::NotificationDraft;
 use crate::events::{EventFormatter, Importance, ReportedEvent};
 use std::collections::BTreeMap;
-use systole_core::api::output::GroupChange;
-use systole_core::status::GroupStatus;
-use systole_core::{ClusterStatus, Event, Fitness, NodeName};
 use systole_protocol::health::availability::{GroupAvailability, availability, runs_beyond_reach, why_down};
 use systole_protocol::time::span;
+use systole_types::api::output::GroupChange;
+use systole_types::status::GroupStatus;
+use systole_types::{ClusterStatus, Event, Fitness, NodeName};
 
 /// The most clauses in a title, so that it fits on a phone.
 const PARTS: usize = 3;

@@ -1,8 +1,8 @@
 //! The topic of an event. Rate limits and deduplication between nodes work per topic.
 
 use crate::events::ReportedEvent;
-use systole_core::readiness::Safeguard;
-use systole_core::{Event, GroupId, NodeName};
+use systole_types::readiness::Safeguard;
+use systole_types::{Event, GroupId, NodeName};
 
 /// The topic of an event.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

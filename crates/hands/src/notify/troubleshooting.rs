@@ -3,12 +3,12 @@
 use super::batch::EventBatch;
 use crate::events::ReportedEvent;
 use std::path::{Path, PathBuf};
-use systole_core::api::output::{FenceStep, GroupChange, ReplicationChange};
-use systole_core::readiness::Safeguard;
-use systole_core::status::PartitionStatus;
-use systole_core::{ClusterStatus, Event, QuorumRule};
 use systole_protocol::FindingKind;
 use systole_protocol::exit;
+use systole_types::api::output::{FenceStep, GroupChange, ReplicationChange};
+use systole_types::readiness::Safeguard;
+use systole_types::status::PartitionStatus;
+use systole_types::{ClusterStatus, Event, QuorumRule};
 
 /// The page below the installation prefix. There is no public web site to link to.
 const PAGE: &str = "share/doc/systole/docs/troubleshooting.md";

@@ -8,13 +8,13 @@ use crate::events::{EventFormatter, ReportedEvent};
 use entries::{GROUP, HistoryEntries};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use systole_core::{Event, MessageBody, NodeName};
 use systole_drivers::peer_messages::{PeerMessage, PeerSender};
 use systole_drivers::work::TaskReport;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess};
 use systole_protocol::HistoryExcerpt;
 use systole_protocol::bridge::{StartupMessage, ToHeart};
 use systole_sys::wait::wall_ms;
+use systole_types::{Event, MessageBody, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 

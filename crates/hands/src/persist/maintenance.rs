@@ -4,12 +4,12 @@
 use super::writer::StateFileWriter;
 use std::path::Path;
 use std::time::Duration;
-use systole_core::MaintenanceRecord;
 use systole_drivers::work::TaskReport;
 use systole_host::machine::running;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, maintenance};
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_sys::wait::wall_ms;
+use systole_types::MaintenanceRecord;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{sleep, timeout};

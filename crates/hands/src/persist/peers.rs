@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 use std::time::Duration;
-use systole_core::{Generation, NodeName};
 use systole_drivers::work::TaskReport;
 use systole_host::state::peers::StoredPeer;
 use systole_host::state::{self, DiskDirectory, PersistentState, StateDisk, StateStore, WriterProcess};
 use systole_host::timer::FixedTimer;
 use systole_protocol::bridge::{LogLevel, StartupMessage};
 use systole_protocol::{Finding, FindingKind};
+use systole_types::{Generation, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -1,11 +1,11 @@
 //! Persists the quorum rule and the write grants. The core acts on them only after the write is confirmed.
 
 use super::writer::StateFileWriter;
-use systole_core::replica::grant::GrantRecord;
-use systole_core::{GroupId, Input, QuorumRecord};
 use systole_drivers::work::TaskReport;
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess, grants, rule};
 use systole_protocol::bridge::StartupMessage;
+use systole_types::grant::GrantRecord;
+use systole_types::{GroupId, Input, QuorumRecord};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The writers of the state files `rule` and `rights`.

@@ -3,11 +3,11 @@
 use super::writer::StateFileWriter;
 use gaps::{DailyGaps, today};
 use std::time::Duration;
-use systole_core::{Input, NodeName, ObservedGaps};
 use systole_drivers::work::TaskReport;
 use systole_host::state::gaps::FILE;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, gaps};
 use systole_protocol::bridge::StartupMessage;
+use systole_types::{Input, NodeName, ObservedGaps};
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The statistics and their state file.

@@ -6,13 +6,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use systole_config::{AddressSpec, ResourceGroup};
-use systole_core::readiness::service::{
-    MISSES, ProbeSeries, ProvenTargets, ServiceResponse, ServiceResults, ServiceTarget,
-};
-use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
-use systole_core::{GroupId, NodeName};
 use systole_protocol::time::ms;
 use systole_protocol::{Finding, FindingKey, ProbeMessage, ProbeOutcome, ProbedAddress};
+use systole_types::readiness::service::{
+    MISSES, ProbeSeries, ProvenTargets, ServiceResponse, ServiceResults, ServiceTarget,
+};
+use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_types::{GroupId, NodeName};
 use tokio::time::Instant;
 
 /// The result by which a standby reports that it has lost its own address in the service's subnet.

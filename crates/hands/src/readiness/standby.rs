@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use systole_core::GroupId;
-use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
 use systole_drivers::agent::process::ProcessLock;
 use systole_drivers::agent::{AgentStatus, ServiceAgent};
 use systole_drivers::executor::{GroupRunner, preflight};
 use systole_drivers::task::{Locked, Task};
 use systole_host::machine::listening;
 use systole_protocol::{FindingKey, FindingKind};
+use systole_types::GroupId;
+use systole_types::readiness::standby::{StandbyEvidence, StandbyFault};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 

@@ -7,11 +7,11 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 use systole_config::ResourceGroup;
-use systole_core::GroupId;
-use systole_core::readiness::service::ProvenTargets;
 use systole_drivers::work::TaskReport;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use systole_protocol::bridge::LogLevel;
+use systole_types::GroupId;
+use systole_types::readiness::service::ProvenTargets;
 use tokio::sync::mpsc::UnboundedSender;
 
 const FILE: &str = "ports";

@@ -3,8 +3,8 @@
 
 use super::{ExecutorScript, FakeHeart, job, log};
 use std::sync::Arc;
-use systole_core::{Generation, JobKind, NodeName, Sequence};
 use systole_protocol::bridge::{GroupRequest, ToHands, ToHeart};
+use systole_types::{Generation, JobKind, NodeName, Sequence};
 use tokio::io::BufReader;
 use tokio::net::UnixStream;
 use tokio::sync::Notify;
@@ -33,7 +33,7 @@ async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end(
     let mut heart = FakeHeart::ready().await;
     heart.say(&ToHands::GroupRequest(GroupRequest::Do(job(1, JobKind::Start)))).await;
     heart.hear().await;
-    let groups = vec![systole_core::GroupId::of_key("web")];
+    let groups = vec![systole_types::GroupId::of_key("web")];
     heart
         .say(&ToHands::GroupRequest(GroupRequest::Maintain { groups: groups.clone(), since_ns: 0, lifetime_s: 1 }))
         .await;
@@ -52,7 +52,7 @@ async fn during_maintenance_it_waits_for_the_next_heart_and_releases_at_the_end(
 #[tokio::test]
 async fn a_clean_stop_during_maintenance_lets_heart_go_once_everything_is_written() {
     let mut heart = FakeHeart::ready().await;
-    let groups = vec![systole_core::GroupId::of_key("web")];
+    let groups = vec![systole_types::GroupId::of_key("web")];
     heart.say(&ToHands::GroupRequest(GroupRequest::Maintain { groups, since_ns: 0, lifetime_s: 1 })).await;
     let node = NodeName::new("beta").unwrap();
     let generation = Generation(500);

@@ -2,9 +2,9 @@
 //! like the peers' failure timeout, so the addresses of a stalled node expire.
 
 use super::Heart;
-use systole_core::{GroupId, Job, JobKind, Moment};
 use systole_protocol::bridge::{GroupRequest, ToHands};
 use systole_sys::wait;
+use systole_types::{GroupId, Job, JobKind, Moment};
 
 const SECOND_NS: u64 = 1_000_000_000;
 

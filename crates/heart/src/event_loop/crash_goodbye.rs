@@ -3,9 +3,10 @@
 
 use super::Heart;
 use std::sync::Arc;
-use systole_core::{Beat, Cluster, Generation, Message, MessageBody, Sequence};
+use systole_core::Cluster;
 use systole_protocol::bridge::ToHands;
 use systole_sys::wait;
+use systole_types::{Beat, Generation, Message, MessageBody, Sequence};
 
 /// Tracks whether the stored goodbye is still valid. It inspects sent messages, because building a goodbye in each
 /// iteration would cost as much as a heartbeat.

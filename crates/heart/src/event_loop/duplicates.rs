@@ -7,9 +7,9 @@ use super::Heart;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::{ClusterSettings, Generation, Message, MessageBody, NodeName, Sequence};
 use systole_protocol::bridge::ToHands;
 use systole_protocol::{Finding, FindingKey, FindingKind};
+use systole_types::{ClusterSettings, Generation, Message, MessageBody, NodeName, Sequence};
 
 /// More than one conflict is required, because a node that has lost its state contradicts its earlier heartbeats once.
 const CONFLICTS_NEEDED: u32 = 3;

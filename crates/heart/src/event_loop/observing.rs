@@ -2,10 +2,10 @@
 //! periods.
 
 use super::Heart;
-use systole_core::{ClusterResponse, Event, Input, LinkName, RequestId};
 use systole_host::machine::new_session_id;
 use systole_protocol::bridge::ToHands;
 use systole_sys::wait;
+use systole_types::{ClusterResponse, Event, Input, LinkName, RequestId};
 use systole_wire::ReceivedMessage;
 
 /// Periods go to hands at most this often: a thousand groups may change one after the other.

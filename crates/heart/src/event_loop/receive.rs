@@ -3,7 +3,6 @@
 use super::{Heart, OWN_ASK};
 use crate::hands::HandsInput;
 use crate::interfaces;
-use systole_core::{AddressPlacement, ClusterRequest, Input, LinkName, NetworkResponse};
 use systole_host::links::ReceivedFrame;
 use systole_host::links::senders::RejectedFrame;
 use systole_protocol::bridge::{LogLevel, ToHeart};
@@ -11,6 +10,7 @@ use systole_sys::netlink::KernelEvent;
 use systole_sys::notify::SystemdMessage;
 use systole_sys::signals::Signal;
 use systole_sys::wait;
+use systole_types::{AddressPlacement, ClusterRequest, Input, LinkName, NetworkResponse};
 
 impl Heart {
     /// Receives from these links. If `waited`, they were not polled, so frames are processed with their arrival times.

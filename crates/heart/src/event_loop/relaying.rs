@@ -3,10 +3,10 @@
 
 use super::Heart;
 use std::collections::BTreeMap;
-use systole_core::{Message, MessageBody, NodeName};
 use systole_host::links::serial_line::QueueClass;
 use systole_protocol::bridge::ToHands;
 use systole_sys::wait;
+use systole_types::{Message, MessageBody, NodeName};
 use systole_wire::MessageStamp;
 
 /// At most one request and one response per peer pass in this time. This also drops duplicates from a second link.

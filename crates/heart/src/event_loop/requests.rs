@@ -1,8 +1,8 @@
 //! Forwards the core's probe, witness and fence requests to the hands process.
 
 use super::Heart;
-use systole_core::{Input, NetworkRequest};
 use systole_protocol::bridge::{GroupRequest, ToHands};
+use systole_types::{Input, NetworkRequest};
 
 impl Heart {
     /// Forwards a request, adding the peer's source addresses, which only this process knows.

@@ -1,10 +1,10 @@
 //! Sends the core's messages on every link. Each heartbeat also goes to the witness and triggers the pings.
 
 use super::Heart;
-use systole_core::{Message, MessageBody};
 use systole_host::links::serial_line::QueueClass;
 use systole_protocol::bridge::LogLevel;
 use systole_sys::wait;
+use systole_types::{Message, MessageBody};
 use systole_wire::{EncodeError, EncodedMessage, MessageStamp};
 
 impl Heart {

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{load, load_at};
-use systole_core::Generation;
+use systole_types::Generation;
 
 #[test]
 fn an_identity_is_made_once_and_kept() {

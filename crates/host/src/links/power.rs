@@ -1,7 +1,7 @@
 //! Derives the peer's power state from the serial links.
 
 use super::{LinkSet, LinkSlot, LinkTransport};
-use systole_core::{LinkName, PowerSignal};
+use systole_types::{LinkName, PowerSignal};
 
 impl LinkSet {
     /// Returns the changes since the last call. Call it last in a loop iteration, because a link that has hung up soon

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use systole_config::{Configuration, LinkConfig};
-use systole_core::{Generation, Message, NodeName, RejectReason, Sequence};
+use systole_types::{Generation, Message, NodeName, RejectReason, Sequence};
 use systole_wire::claims_sender;
 
 /// The most addresses that are kept for one node.

@@ -7,8 +7,8 @@ use super::resolve::{ResolverFallback, look_up};
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use systole_config::{Configuration, LinkConfig, WitnessConfig};
-use systole_core::{Message, NodeName};
 use systole_sys::udp::UdpClient;
+use systole_types::{Message, NodeName};
 use systole_wire::WireSession;
 
 /// The witness's name is resolved again after this long without a response.

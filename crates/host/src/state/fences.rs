@@ -4,7 +4,7 @@ use super::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use systole_core::readiness::FenceTestResult;
+use systole_types::readiness::FenceTestResult;
 
 /// The file name.
 pub const FENCES: &str = "fences";

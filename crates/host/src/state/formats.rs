@@ -1,6 +1,6 @@
 //! The formats of `hb_generation`, `hb_uuid` and `life`, and the line checksum of Systole's own state files.
 
-use systole_core::{Generation, Uuid};
+use systole_types::{Generation, Uuid};
 
 /// Width of the number in Heartbeat's file; a newline follows.
 const GENERATION_COLUMNS: usize = 15;

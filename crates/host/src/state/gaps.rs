@@ -4,9 +4,9 @@
 use super::formats::{verify_checksum, with_checksum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_core::{NodeName, ObservedGaps};
 use systole_protocol::time::ms;
 use systole_sys::wait;
+use systole_types::{NodeName, ObservedGaps};
 
 /// The file name.
 pub const FILE: &str = "silences";

@@ -3,8 +3,8 @@
 use super::formats::{verify_checksum, with_checksum};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use systole_core::GroupId;
-use systole_core::replica::grant::{GrantRecord, GrantRecords, GrantTerm};
+use systole_types::GroupId;
+use systole_types::grant::{GrantRecord, GrantRecords, GrantTerm};
 
 /// The file name on a node.
 pub const RIGHTS: &str = "rights";
@@ -31,7 +31,7 @@ pub fn records(bytes: &[u8]) -> Option<GrantRecords> {
 #[cfg(test)]
 #[test]
 fn it_is_read_as_it_was_written_and_each_damage_is_noticed() {
-    use systole_core::replica::grant::{GrantArbiter, GrantRequest, WriteGrant};
+    use systole_types::grant::{GrantArbiter, GrantRequest, WriteGrant};
     let line = GrantTerm { number: 17, grant: WriteGrant::Both(GrantArbiter::Witness(9)) };
     let all = vec![(GroupId(7), GrantRecord { term: line, asks: GrantRequest::Arbiter, aside: true })];
     let text = text(&all).into_bytes();

@@ -4,7 +4,8 @@
 use super::formats::{self, StoredIdentity};
 use super::{FileContent, GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, grants, peers, rule};
 use std::path::Path;
-use systole_core::{Generation, NodeIdentity, QuorumRecord, Uuid};
+use systole_core::NodeIdentity;
+use systole_types::{Generation, QuorumRecord, Uuid};
 
 /// Two random UUIDs differ in about 64 bits. A difference this small means that one is a damaged copy of the other.
 const DAMAGED_BITS_MAX: u32 = 8;

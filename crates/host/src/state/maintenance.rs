@@ -1,8 +1,8 @@
 //! The format of the state file `maintenance`. It stores wall-clock times, because no other clock survives a reboot.
 
 use super::formats::{verify_checksum, with_checksum};
-use systole_core::message::beat::{MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX};
-use systole_core::{GroupId, MaintenanceRecord};
+use systole_types::message::beat::{MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX};
+use systole_types::{GroupId, MaintenanceRecord};
 
 /// Formats one line: number, time of writing, end, latest end of any earlier record (all Unix milliseconds), groups or
 /// `-`, reason and checksum. Returns an empty string if both ends have passed.

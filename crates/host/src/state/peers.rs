@@ -5,7 +5,7 @@
 use super::formats::{verify_checksum, with_checksum};
 use super::{FileContent, PEERS, StateDisk, StateStore};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::{Generation, GroupId, NodeName, Sequence};
+use systole_types::{Generation, GroupId, NodeName, Sequence};
 
 /// The stored state of each peer.
 pub type StoredPeers = BTreeMap<NodeName, StoredPeer>;

@@ -4,7 +4,7 @@ use super::formats::{self, StoredIdentity};
 use super::load::read_parsed;
 use super::{GENERATION, LIFE, PEERS, SaveError, StateDisk, StateStore, UUID, peers, peers::StoredPeers};
 use std::io;
-use systole_core::{Generation, NodeName, Uuid};
+use systole_types::{Generation, NodeName, Uuid};
 
 /// The state that must survive a restart.
 #[derive(Debug, Clone, PartialEq, Eq)]

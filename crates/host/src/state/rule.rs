@@ -1,7 +1,7 @@
 //! The state file `rule`: the quorum rule that this node has agreed with its peers.
 
 use super::formats::{verify_checksum, with_checksum};
-use systole_core::quorum::vote::{NodeIndex, QuorumRecord};
+use systole_types::vote::{NodeIndex, QuorumRecord};
 
 /// The file name.
 pub const RULE: &str = "rule";

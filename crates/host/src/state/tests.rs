@@ -12,7 +12,8 @@ use super::peers::{self, StoredPeer, StoredPeers};
 use super::{GENERATION, LIFE, PEERS, PersistentState, StateStore, UUID, WriterProcess, load, save};
 use std::collections::BTreeSet;
 use std::path::Path;
-use systole_core::{Generation, GroupId, NodeIdentity, NodeName, Sequence, Uuid};
+use systole_core::NodeIdentity;
+use systole_types::{Generation, GroupId, NodeName, Sequence, Uuid};
 
 const OLD: Uuid = Uuid(*b"identity of here");
 const NEW: Uuid = Uuid(*b"0123456789abcdef");

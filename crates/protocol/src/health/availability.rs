@@ -1,8 +1,8 @@
 //! Determines whether a group is available to clients and, if not, why.
 
 use std::collections::BTreeMap;
-use systole_core::status::{GroupStatus, NodeStatus, PartitionStatus, PeerProblem};
-use systole_core::{ClaimState, ClusterStatus, Fitness, NodeName, NodeState, UnknownLocation};
+use systole_types::status::{GroupStatus, NodeStatus, PartitionStatus, PeerProblem};
+use systole_types::{ClaimState, ClusterStatus, Fitness, NodeName, NodeState, UnknownLocation};
 
 /// The reason why one node does not run a group.
 enum NodeObstacle<'a> {

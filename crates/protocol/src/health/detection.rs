@@ -1,7 +1,7 @@
 //! Describes the time until a failover begins, for `check`, `status` and `why`.
 
 use std::time::Duration;
-use systole_core::status::{DetectionLimit, DetectionTime};
+use systole_types::status::{DetectionLimit, DetectionTime};
 
 /// Describes the failure detection time and what limits it.
 pub fn sentence(DetectionTime { within_ms, limit }: DetectionTime) -> String {

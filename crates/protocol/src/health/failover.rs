@@ -6,10 +6,10 @@ use super::{FRESH_MS, findings, joined, worst};
 use crate::{Finding, NodeFindings};
 use std::fmt;
 use std::time::Duration;
-use systole_core::readiness::SafeguardHealth;
-use systole_core::replica::grant::GrantArbiter;
-use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
+use systole_types::grant::GrantArbiter;
+use systole_types::readiness::SafeguardHealth;
+use systole_types::status::{GroupStatus, NodeStatus};
+use systole_types::{ClusterStatus, Fitness, LeaderState, NodeName, NodeState};
 
 /// The readiness of the cluster for a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]

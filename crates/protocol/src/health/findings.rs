@@ -3,7 +3,7 @@
 use super::StatusProblem;
 use crate::exit;
 use crate::{NodeFindings, ServiceState};
-use systole_core::ClusterStatus;
+use systole_types::ClusterStatus;
 
 /// Returns all problems, worst first. Everything that displays or reports a status uses this list.
 pub fn all_problems(status: &ClusterStatus, age_ms: u64, found: &NodeFindings) -> Vec<StatusProblem> {

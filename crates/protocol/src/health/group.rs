@@ -4,12 +4,12 @@ use super::availability::runs_beyond_reach;
 use super::{StatusProblem, degraded, down, joined};
 use crate::text::{quoted, several};
 use crate::time::{LocalTimestamp, span};
-use systole_core::replica::data::DetailKind;
-use systole_core::status::{
+use systole_sys::wait::wall_ms;
+use systole_types::replication::DetailKind;
+use systole_types::status::{
     FollowStatus, GroupStatus, NodeDetail, PartitionStatus, ReplicationStatus, StartDelay, UptimePeriod,
 };
-use systole_core::{ClaimState, Fitness, LeaderState, UnknownLocation, WarmState};
-use systole_sys::wait::wall_ms;
+use systole_types::{ClaimState, Fitness, LeaderState, UnknownLocation, WarmState};
 
 /// If more groups than this have the same problems, they are reported together.
 const MAX_SEPARATE_GROUPS: usize = 3;

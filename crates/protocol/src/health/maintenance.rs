@@ -2,9 +2,9 @@
 
 use super::{StatusProblem, degraded, joined};
 use crate::time::clock;
-use systole_core::ClusterStatus;
-use systole_core::status::MaintenanceStatus;
 use systole_sys::wait::wall_ms;
+use systole_types::ClusterStatus;
+use systole_types::status::MaintenanceStatus;
 
 /// Describes the current maintenance. Uses a time of day, so that the text stays the same between calls.
 pub fn maintenance_problem(status: &ClusterStatus) -> Option<StatusProblem> {

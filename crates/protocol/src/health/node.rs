@@ -2,8 +2,8 @@
 
 use super::{StatusProblem, degraded};
 use crate::time::span;
-use systole_core::status::{LinkPartition, NodeStatus, PeerProblem};
-use systole_core::{NodeName, NodeState};
+use systole_types::status::{LinkPartition, NodeStatus, PeerProblem};
+use systole_types::{NodeName, NodeState};
 
 pub(super) fn of_node(node: &NodeStatus) -> Vec<StatusProblem> {
     let name = &node.name;

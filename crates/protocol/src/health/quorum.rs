@@ -2,8 +2,8 @@
 
 use super::{StatusProblem, degraded, down};
 use crate::time::span;
-use systole_core::status::{QuorumStatus, VoterStatus};
-use systole_core::{ClusterStatus, NodeState, QuorumRule};
+use systole_types::status::{QuorumStatus, VoterStatus};
+use systole_types::{ClusterStatus, NodeState, QuorumRule};
 
 pub(super) fn quorum_problems(quorum: &QuorumStatus) -> Vec<StatusProblem> {
     let mut all = Vec::new();

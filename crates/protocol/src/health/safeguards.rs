@@ -4,9 +4,9 @@ use super::quorum::quorum_problems;
 use super::{StatusProblem, degraded};
 use crate::Finding;
 use crate::time::span;
-use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
-use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, ClusterStatus, Fitness};
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, ClusterStatus, Fitness};
 
 pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
     // These name the voter at fault, and are all that a daemon of an earlier version reports.
@@ -75,10 +75,10 @@ fn replica_is_shown_by_the_name_of_its_group() {
 #[cfg(test)]
 #[test]
 fn a_fence_without_evidence_degrades_the_status() {
-    use systole_core::readiness::FencePoll;
+    use systole_types::readiness::FencePoll;
     let mut status = crate::samples::status();
     let peer = status.nodes[1].name.clone();
-    let test = systole_core::readiness::FenceTestResult::Passed;
+    let test = systole_types::readiness::FenceTestResult::Passed;
     for (poll, code) in [(FencePoll::Pending, crate::exit::DEGRADED), (FencePoll::Answered { age_ms: 5 }, 0)] {
         status.safeguards = vec![SafeguardCheck::of_fence("the fence of beta".into(), &peer, &test, poll)];
         assert_eq!(super::worst(&super::problems(&status, 0)), code);

@@ -6,7 +6,7 @@ use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::{KERNEL_LATE, ScheduledEvent, SimWorld};
 use std::collections::BTreeSet;
-use systole_core::{Message, MessageBody, Moment};
+use systole_types::{Message, MessageBody, Moment};
 
 /// The remaining lifetime of an address that is not being renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

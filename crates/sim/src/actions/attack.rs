@@ -5,8 +5,8 @@ use crate::network::{CapturedFrame, attacker_keys};
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::sync::Arc;
-use systole_core::message::LegacyGroupSet;
-use systole_core::{Generation, Input, Message, MessageBody, NodeState, Sequence, Uuid};
+use systole_types::message::LegacyGroupSet;
+use systole_types::{Generation, Input, Message, MessageBody, NodeState, Sequence, Uuid};
 use systole_wire::{KeyRing, MessageStamp, encode_net, encode_text, message};
 
 /// The number of frames in one attack.

@@ -5,8 +5,8 @@ use crate::clock::{MS, SECOND};
 use crate::node::{DiskFaultCounts, SimDisk};
 use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::BTreeSet;
-use systole_core::replica::grant::GrantRecord;
-use systole_core::{Generation, GroupId, Input, NodeName, QuorumRecord, Sequence};
+use systole_types::grant::GrantRecord;
+use systole_types::{Generation, GroupId, Input, NodeName, QuorumRecord, Sequence};
 
 /// The duration of a small write and its sync.
 const WRITE_NS: u64 = 3 * MS;

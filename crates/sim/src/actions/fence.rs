@@ -5,8 +5,8 @@ use crate::network::SimLinkKind;
 use crate::oracle::Invariant;
 use crate::script::SimFenceFault;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
-use systole_core::{GroupCondition, Input, NetworkResponse, NodeName};
+use systole_types::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
+use systole_types::{GroupCondition, Input, NetworkResponse, NodeName};
 
 /// A machine that was switched off and on again is back after this time.
 const BOOT: u64 = 30 * SECOND;

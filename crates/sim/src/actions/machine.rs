@@ -3,7 +3,7 @@
 use crate::clock::{MS, SECOND};
 use crate::script::StateDamage;
 use crate::world::SimWorld;
-use systole_core::{ClusterRequest, Failback, GroupCondition, Input};
+use systole_types::{ClusterRequest, Failback, GroupCondition, Input};
 
 /// The correct wall-clock time at the start of a simulation, in Unix seconds.
 const BEGINNING_S: u64 = 1_700_000_000;

@@ -4,7 +4,7 @@ use crate::clock::SECOND;
 use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{Input, MaintenanceRecord};
+use systole_types::{Input, MaintenanceRecord};
 
 impl SimWorld {
     /// Records whether the core is in maintenance after an input.

@@ -5,9 +5,9 @@ use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
 use crate::oracle::{Invariant, InvariantViolation};
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::replica::data::{DataState, LogPosition, ReplicaFacts};
-use systole_core::replica::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
-use systole_core::{GroupCondition, GroupId, Input};
+use systole_types::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, SyncState};
+use systole_types::replication::{DataState, LogPosition, ReplicaFacts};
+use systole_types::{GroupCondition, GroupId, Input};
 
 /// The data of one group.
 #[derive(Debug, Clone, Default)]

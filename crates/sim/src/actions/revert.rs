@@ -5,7 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::network::CapturedFrame;
 use crate::world::{ScheduledEvent, SimWorld};
 use std::collections::VecDeque;
-use systole_core::{Message, MessageBody};
+use systole_types::{Message, MessageBody};
 
 /// The attacker records the responses for this long after each start.
 const KEPT_NS: u64 = 4 * SECOND;

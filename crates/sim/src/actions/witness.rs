@@ -13,8 +13,9 @@ use crate::run::nanos;
 use crate::script::{LastingFault, SimWitnessFault};
 use crate::world::{ScheduledEvent, SimWorld};
 use store::{SimStore, SimStoreRequest};
-use systole_core::status::WitnessedNode;
-use systole_core::{Generation, GroupId, Input, Message, Moment, ThirdVoter, WitnessVoter};
+use systole_core::WitnessVoter;
+use systole_types::status::WitnessedNode;
+use systole_types::{Generation, GroupId, Input, Message, Moment, ThirdVoter};
 
 #[derive(Debug, Clone)]
 pub(crate) struct SimWitness {

@@ -5,7 +5,7 @@ use super::witness::{self, plain_pair};
 use crate::plan::ClusterPlan;
 use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, TimedAction};
-use systole_core::{ArpProbeMode, Failback};
+use systole_types::{ArpProbeMode, Failback};
 
 /// The pair has started its services by then, and its witness counts.
 const SETTLED_MS: u64 = 45_000;

@@ -4,7 +4,7 @@ use crate::plan::ClusterPlan;
 use crate::random::SeededRandom;
 use crate::script::{LastingFault, ScriptEnding, SimAction, SimScript, SimWitnessFault, TimedAction};
 use std::time::Duration;
-use systole_core::{NodeName, ThirdVoter};
+use systole_types::{NodeName, ThirdVoter};
 
 /// Gives two pairs in five a witness, and adds faults of it.
 pub(super) fn with_witness(seed: u64, plan: ClusterPlan, acts: &mut Vec<TimedAction>) -> ClusterPlan {

@@ -1,7 +1,7 @@
 //! Sequence numbers in the Heartbeat model: retransmission of its own messages, and gaps in the peer's.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use systole_core::{Generation, Message, MessageBody, Output, Sequence};
+use systole_types::{Generation, Message, MessageBody, Output, Sequence};
 
 /// The number of sent messages kept for retransmission.
 const KEPT_MAX: usize = 500;

@@ -3,9 +3,9 @@
 use super::HeartbeatModel;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use systole_core::api::output::GroupChange;
-use systole_core::message::LegacyGroupSet;
-use systole_core::{
+use systole_types::api::output::GroupChange;
+use systole_types::message::LegacyGroupSet;
+use systole_types::{
     ClusterSettings, Event, GroupId, GroupSelection, Job, JobId, JobKind, MessageBody, Moment, NodeState, Output,
 };
 
@@ -122,7 +122,7 @@ pub(super) struct ModelResources {
 
 impl ModelResources {
     pub(super) fn new(settings: &ClusterSettings) -> ModelResources {
-        let of = |g: &systole_core::GroupSettings| (g.id, g.key.clone(), g.home() == Some(&settings.me));
+        let of = |g: &systole_types::GroupSettings| (g.id, g.key.clone(), g.home() == Some(&settings.me));
         ModelResources {
             groups: settings.groups.iter().map(of).collect(),
             held: OwnershipBits::NONE,

@@ -7,7 +7,7 @@ use crate::clock::MS;
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{ArpProbeMode, ArpProbeResult, ArpTest, GroupCondition, GroupId, Input, NetworkResponse};
+use systole_types::{ArpProbeMode, ArpProbeResult, ArpTest, GroupCondition, GroupId, Input, NetworkResponse};
 
 /// The number of probes in a round, as in the daemon.
 const TIMES: u32 = 3;

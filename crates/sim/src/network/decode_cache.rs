@@ -4,7 +4,7 @@
 use crate::network::frame::InFlightFrame;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use systole_core::{Message, RejectReason};
+use systole_types::{Message, RejectReason};
 use systole_wire::{KeyRing, decode_datagram, message};
 
 /// The size of the cache, which exceeds the number of datagrams in flight.

@@ -5,7 +5,7 @@ use crate::clock::MS;
 use crate::network::{NetworkConditions, SimLinkKind};
 use crate::node::agents::AgentFaultCounts;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{ExternalHost, HostCheckResult, Input, NetworkResponse, NodeName, PowerSignal};
+use systole_types::{ExternalHost, HostCheckResult, Input, NetworkResponse, NodeName, PowerSignal};
 
 /// The host number of the router.
 const ROUTER: u32 = 1;

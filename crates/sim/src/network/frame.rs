@@ -5,7 +5,7 @@ use crate::network::SimLinkKind;
 use crate::world::SimWorld;
 use std::mem::{Discriminant, discriminant};
 use std::sync::{Arc, OnceLock};
-use systole_core::{Message, MessageBody};
+use systole_types::{Message, MessageBody};
 use systole_wire::{Frame, KeyRing, MessageStamp, encode_net, encode_text, message, text_weight};
 
 /// Every n-th message goes through the encoder and decoder anyway, as does each one without a sequence number.

@@ -8,8 +8,8 @@ use crate::oracle::Invariant;
 use crate::random::SeededRandom;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::status::TimeoutReason;
-use systole_core::{
+use systole_types::status::TimeoutReason;
+use systole_types::{
     GroupDecision, GroupId, HostCheckResult, HostProbeProtocol, HostProbeSchedule, Input, LinkName, NetworkResponse,
     NodeName,
 };

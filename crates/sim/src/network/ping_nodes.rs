@@ -3,7 +3,7 @@
 use crate::actions::count_cause;
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::Input;
+use systole_types::Input;
 
 /// The faults of one ping node.
 #[derive(Debug, Clone, Default)]

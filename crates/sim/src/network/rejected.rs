@@ -5,7 +5,7 @@ use crate::clock::MS;
 use crate::network::SimLinkKind;
 use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::{Input, NodeName, RejectReason};
+use systole_types::{Input, NodeName, RejectReason};
 use systole_wire::claims_sender;
 
 /// At most one rejected frame of each peer is reported in this interval, or in a keepalive if that is shorter.

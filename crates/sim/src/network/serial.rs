@@ -2,7 +2,7 @@
 
 use crate::clock::{MS, SECOND};
 use crate::network::frame::InFlightFrame;
-use systole_core::MessageBody;
+use systole_types::MessageBody;
 
 /// A heartbeat waits while the link's backlog is longer than this.
 pub(crate) const QUEUE: u64 = 50 * MS;

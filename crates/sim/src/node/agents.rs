@@ -4,7 +4,7 @@
 pub(crate) mod warm;
 
 use crate::actions::SimAddressLifetime;
-use systole_core::{GroupCondition, JobId, JobKind};
+use systole_types::{GroupCondition, JobId, JobKind};
 
 /// One group on one node.
 #[derive(Debug, Clone)]

@@ -5,7 +5,7 @@ use crate::actions::{PendingWrite, SimAddressLifetime};
 use crate::clock::{MS, SECOND};
 use crate::node::agents::{SimResource, warm};
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{Generation, GroupCondition, Input, Job, JobId, JobKind, JobOutcome, Message};
+use systole_types::{Generation, GroupCondition, Input, Job, JobId, JobKind, JobOutcome, Message};
 
 /// The limit at which a hung agent is killed.
 const LIMIT_NS: u64 = 20 * SECOND;

@@ -4,7 +4,7 @@ use crate::actions::count_cause;
 use crate::clock::{MS, SECOND};
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{Input, LeaderState, NodeName};
+use systole_types::{Input, LeaderState, NodeName};
 
 /// The interval of the leader check.
 pub(crate) const PERIOD: u64 = SECOND;

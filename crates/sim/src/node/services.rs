@@ -4,7 +4,7 @@
 use crate::clock::SECOND;
 use crate::oracle::Invariant;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{GroupCondition, Input, JobId};
+use systole_types::{GroupCondition, Input, JobId};
 
 /// The shortest and longest time in milliseconds until an HTTP health check detects a hang.
 const HANG_DETECTION_MS: (u64, u64) = (10_000, 20_000);

@@ -5,7 +5,7 @@ use super::{FAR, Invariant, MISSED_MAX};
 use crate::clock::MS;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{ClaimState, Fitness, Message, MessageBody};
+use systole_types::{ClaimState, Fitness, Message, MessageBody};
 
 /// The longest wake-up delay that does not count as a stall.
 const LATE_NS: u64 = 100 * MS;

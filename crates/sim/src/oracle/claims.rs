@@ -5,8 +5,8 @@ use super::Invariant;
 use crate::clock::{MS, SECOND};
 use crate::world::SimWorld;
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::api::output::GroupChange;
-use systole_core::{
+use systole_types::api::output::GroupChange;
+use systole_types::{
     Beat, Claim, ClaimState, Event, Failback, Generation, GroupCause, GroupCondition, GroupId, Message, MessageBody,
     NodeName, Sequence, StopCause,
 };

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
-use systole_core::{ClusterRequest, ClusterResponse, GroupId, GroupSelection, Input, RequestId};
+use systole_types::{ClusterRequest, ClusterResponse, GroupId, GroupSelection, Input, RequestId};
 
 impl SimWorld {
     /// The first id of the oracle's own requests, far above those of operators.

@@ -6,7 +6,7 @@ use crate::network::SimLinkKind;
 use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use std::time::Duration;
-use systole_core::{Claim, Event, Generation, Input, Message, MessageBody, Moment, Output, Sequence};
+use systole_types::{Claim, Event, Generation, Input, Message, MessageBody, Moment, Output, Sequence};
 
 /// The most attacks that are compared in one run.
 const COMPARED_MAX: u32 = 2;

@@ -6,7 +6,7 @@ use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{FastDead, HostCheckResult, Input, ObservedGaps};
+use systole_types::{FastDead, HostCheckResult, Input, ObservedGaps};
 
 /// The lower bound of `fastdead auto`. No generated keepalive is short enough for the core's smaller bound.
 const FLOOR_NS: u64 = 800 * MS;

@@ -9,7 +9,7 @@ use crate::oracle::InvariantViolation;
 use crate::run::{check_served, nanos};
 use crate::script::LastingFault;
 use crate::world::SimWorld;
-use systole_core::{ClusterRequest, Failback, GroupSettings};
+use systole_types::{ClusterRequest, Failback, GroupSettings};
 
 /// The longest duration of a healthy agent.
 const AGENT_NS: u64 = 400 * MS;

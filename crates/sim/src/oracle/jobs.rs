@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::clock::SECOND;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{
+use systole_types::{
     Beat, ClaimState, ClusterRequest, Fitness, GroupCondition, GroupId, Input, Job, JobKind, JobOutcome,
 };
 

@@ -7,7 +7,7 @@ use crate::network::NetworkConditions;
 use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{Fitness, LinkName, NodeName};
+use systole_types::{Fitness, LinkName, NodeName};
 
 impl SimWorld {
     /// Checks S5 when a node declares a link dead.

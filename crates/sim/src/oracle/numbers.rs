@@ -1,7 +1,7 @@
 //! A sorted map from a node's newest thousand message numbers to values.
 
 use std::collections::VecDeque;
-use systole_core::{Generation, Sequence};
+use systole_types::{Generation, Sequence};
 
 /// The most numbers that are kept.
 const NUMBERS_MAX: usize = 1000;

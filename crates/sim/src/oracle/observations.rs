@@ -5,7 +5,7 @@ use super::placement::announcements::SilentHolder;
 use super::placement::unserved::ObservedFailedStops;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use systole_core::{Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence};
+use systole_types::{Beat, Generation, GroupId, HostCheckResult, JobId, LeaderState, Message, MessageBody, Sequence};
 
 /// The oracle's observations of one incarnation of a node. Keys are indexes of groups, peers and links.
 #[derive(Debug, Clone, Default)]

@@ -7,7 +7,7 @@ use crate::run::apply_script;
 use crate::script::SimScript;
 use crate::world::SimWorld;
 use crate::world::run_log::RunLog;
-use systole_core::FastDead;
+use systole_types::FastDead;
 
 const TOLERANCE: u64 = 500 * MS;
 

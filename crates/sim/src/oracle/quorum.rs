@@ -7,7 +7,7 @@ use crate::network::NetworkConditions;
 use crate::node::logic::NodeLogic;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{QuorumRule, ThirdVoter};
+use systole_types::{QuorumRule, ThirdVoter};
 
 impl SimWorld {
     /// The rule that a node follows, or would at its next start.

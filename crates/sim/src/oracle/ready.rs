@@ -11,10 +11,10 @@ use crate::script::LastingFault;
 use crate::world::SimWorld;
 use services::{ServiceChecks, active_nodes, demand_service};
 use systole_core::observer::Observer;
-use systole_core::readiness::SafeguardCheck;
-use systole_core::readiness::service::{MISSES, ROUND};
-use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{Fitness, NodeState};
+use systole_types::readiness::SafeguardCheck;
+use systole_types::readiness::service::{MISSES, ROUND};
+use systole_types::status::{GroupStatus, NodeStatus};
+use systole_types::{Fitness, NodeState};
 
 /// The nodes are asked this often.
 const STEP: u64 = SECOND / 4;

@@ -4,8 +4,8 @@
 use super::Invariant;
 use crate::clock::{MS, SECOND};
 use crate::world::SimWorld;
-use systole_core::status::GroupStatus;
-use systole_core::{
+use systole_types::status::GroupStatus;
+use systole_types::{
     Claim, ClaimState, ClusterRequest, ClusterResponse, ClusterStatus, Fitness, GroupCondition, Input, Output,
     RequestId, WarmState,
 };

@@ -5,7 +5,7 @@ use super::placement::unserved::ObservedFailedStops;
 use super::{Invariant, InvariantOracle, LatestBeat, MessageNumber};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
+use systole_types::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
 impl InvariantOracle {
     /// Records an authentic heartbeat of any age.

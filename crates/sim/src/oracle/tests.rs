@@ -8,8 +8,8 @@ use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::random::SeededRandom;
 use crate::script::LastingFault;
 use crate::world::SimWorld;
-use systole_core::api::output::GroupChange;
-use systole_core::{
+use systole_types::api::output::GroupChange;
+use systole_types::{
     ClusterRequest, Event, Failback, GroupCause, GroupSelection, Job, JobId, JobKind, LinkName, StartCause, StopCause,
 };
 

@@ -4,8 +4,8 @@ use super::ClusterPlan;
 use crate::network::SimLinkKind;
 use std::fmt;
 use systole_config::{ConfigSources, Configuration, Diagnostic, HostFacts, ParseResult, Severity, SourceFile, read};
-use systole_core::level::{SafeguardEvidence, ceiling};
-use systole_core::{ClusterSettings, LinkName};
+use systole_types::level::{SafeguardEvidence, ceiling};
+use systole_types::{ClusterSettings, LinkName};
 
 /// A placeholder: the parser requires authkeys, but the simulated links have their own key.
 const AUTHKEYS: &str = "auth 1\n1 sha1 a-key-that-protects-nothing\n";

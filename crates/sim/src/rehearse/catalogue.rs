@@ -4,7 +4,7 @@ use crate::actions::pairs;
 use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use crate::script::{LastingFault, SimAction, SimAgentFault, SimWitnessFault, TimedAction, format_actions};
-use systole_core::{ClusterRequest, GroupSelection, ThirdVoter};
+use systole_types::{ClusterRequest, GroupSelection, ThirdVoter};
 
 /// The time after which a machine is back from a short power cut.
 const REBOOT_MS: u64 = 30_000;

@@ -9,8 +9,8 @@ use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use std::sync::atomic::{AtomicBool, Ordering};
 use systole_config::level as text;
-use systole_core::LinkName;
-use systole_core::level::spare_link;
+use systole_types::LinkName;
+use systole_types::level::spare_link;
 
 /// How well a cluster is protected against split brain and data loss.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 use super::{GroupLocation, NeverServed, RehearsalCluster};
 use crate::plan::ClusterPlan;
 use std::collections::BTreeMap;
-use systole_core::GroupSettings;
+use systole_types::GroupSettings;
 
 /// Up to this number of groups, every group is simulated.
 const FEW: usize = 10;

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::script::{format_actions, read};
-use systole_core::ClusterRequest;
+use systole_types::ClusterRequest;
 
 const HA_CF: &str = "logfacility local0\nkeepalive 2\nwarntime 6\ndeadtime 10\ninitdead 60\nudpport 694\n\
                      bcast eth0\nserial /dev/ttyS0\nauto_failback on\nnode nico.test.local\nnode dracofeu\n";

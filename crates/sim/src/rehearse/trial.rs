@@ -10,7 +10,7 @@ use crate::script::{LastingFault, SimAction, TimedAction};
 use crate::world::SimWorld;
 use crate::world::run_log::{GroupStatistics, RunLog};
 use std::time::Duration;
-use systole_core::ClusterRequest;
+use systole_types::ClusterRequest;
 
 /// The number of runs of each single incident. They differ in the phase of the heartbeats and in the durations of
 /// agents.

@@ -6,7 +6,7 @@ use crate::oracle::InvariantViolation;
 use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::run::play;
 use crate::script::{ScriptEnding, SimAction, SimScript, TimedAction};
-use systole_core::{Failback, LinkName, NodeName};
+use systole_types::{Failback, LinkName, NodeName};
 
 /// The simulated duration of one measurement.
 const SPAN_MS: u64 = 6 * 3_600_000;

@@ -3,7 +3,7 @@
 use crate::clock::{MS, SECOND};
 use crate::world::SimWorld;
 use std::fmt;
-use systole_core::GroupCondition;
+use systole_types::GroupCondition;
 
 /// A longer overlap counts as a split brain, and a shorter one as a handover.
 const SPLIT_BRAIN_NS: u64 = 500 * MS;

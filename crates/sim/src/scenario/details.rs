@@ -1,8 +1,8 @@
 //! Optional timeline lines, which a story requests with `show TOPIC` or `ask NODE status`.
 
 use crate::world::run_log::RunEvent;
-use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLocation};
+use systole_types::status::{GroupStatus, NodeStatus};
+use systole_types::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLocation};
 
 /// The arguments of `show`.
 pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "probes", "rules"];

@@ -4,7 +4,7 @@ use super::details::TOPICS;
 use crate::plan::ClusterPlan;
 use crate::script::{ScriptEnding, ScriptError, ScriptLineError, TimedAction, read as read_acts};
 use crate::world::SimWorld;
-use systole_core::{Failback, GroupCondition};
+use systole_types::{Failback, GroupCondition};
 
 /// A parsed story.txt.
 #[derive(Debug, Clone)]

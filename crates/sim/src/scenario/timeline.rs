@@ -9,9 +9,9 @@ use crate::oracle::InvariantViolation;
 use crate::plan::ClusterPlan;
 use crate::world::run_log::{ActualPlacement, RunEvent, RunLog};
 use std::fmt::Write as _;
-use systole_core::api::output::GroupChange;
-use systole_core::api::output::{FenceStep, ReplicationChange};
-use systole_core::{ClusterResponse, Event, GroupSettings, RejectReason};
+use systole_types::api::output::GroupChange;
+use systole_types::api::output::{FenceStep, ReplicationChange};
+use systole_types::{ClusterResponse, Event, GroupSettings, RejectReason};
 
 /// Renders the contents of expected.txt.
 pub(super) fn render(

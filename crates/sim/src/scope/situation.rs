@@ -7,7 +7,7 @@ use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::run::nanos;
 use crate::script::{LastingFault, SimAction, SimAgentFault};
 use crate::world::SimWorld;
-use systole_core::{ClusterRequest, Failback, GroupSelection, LinkName, NodeName};
+use systole_types::{ClusterRequest, Failback, GroupSelection, LinkName, NodeName};
 
 /// A transition, and the cluster in which it happens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

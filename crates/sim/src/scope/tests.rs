@@ -3,7 +3,7 @@
 
 use super::situation::ScopeTransition;
 use super::*;
-use systole_core::Failback;
+use systole_types::Failback;
 
 /// Every n-th case is run.
 const STRIDE: usize = 397;
@@ -24,7 +24,7 @@ fn situations_are_what_they_are_called() {
     assert_eq!(holds(&of(ScopeTransition::Heal, Failback::Off).begin(false).unwrap()), [true, true]);
     let thaw = of(ScopeTransition::Thaw, Failback::Off).begin(false).unwrap();
     assert_eq!(holds(&thaw), [false, true], "its address has expired");
-    assert_ne!(thaw.nodes[0].resources[0].found, systole_core::GroupCondition::Stopped, "its service still runs");
+    assert_ne!(thaw.nodes[0].resources[0].found, systole_types::GroupCondition::Stopped, "its service still runs");
     let mut world = of(ScopeTransition::Failback, Failback::On).begin(false).unwrap();
     assert_eq!(holds(&world), [false, true]);
     let stops = world.stops;

@@ -1,6 +1,6 @@
 //! Errors in the text of a script, a story, or the arguments of `systole plan`.
 
-use systole_core::NameError;
+use systole_types::NameError;
 use thiserror::Error;
 
 /// The reason why a line cannot be parsed. Strings are the offending input, unless stated otherwise.

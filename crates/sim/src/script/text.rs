@@ -5,7 +5,7 @@ use super::{
 };
 use crate::plan::ClusterPlan;
 use std::fmt::Write as _;
-use systole_core::{ClusterRequest, GroupSelection, NodeName};
+use systole_types::{ClusterRequest, GroupSelection, NodeName};
 use thiserror::Error;
 
 /// The keywords of agent faults. Each takes a node and a group.

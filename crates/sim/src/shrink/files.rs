@@ -5,7 +5,7 @@ use crate::network::SimLinkKind;
 use crate::plan::ClusterPlan;
 use crate::script::{ScriptEnding, format_actions};
 use std::fmt::Write as _;
-use systole_core::{Failback, ThirdVoter};
+use systole_types::{Failback, ThirdVoter};
 
 /// Renders `ha.cf`, `haresources` and `story.txt`. Scenarios have no service manager, so the story may need extra
 /// `boot` lines.
@@ -58,7 +58,7 @@ fn ha_cf(plan: &ClusterPlan) -> String {
         Some(ThirdVoter::Node) | None => {}
     }
     if let Some(first) = plan.settings.first().filter(|_| !plan.hosts().is_empty()) {
-        let hosts: Vec<&str> = plan.hosts().iter().map(systole_core::NodeName::as_str).collect();
+        let hosts: Vec<&str> = plan.hosts().iter().map(systole_types::NodeName::as_str).collect();
         let _ = writeln!(text, "ping {}\ndeadping {}ms", hosts.join(" "), first.deadping.as_millis());
     }
     text

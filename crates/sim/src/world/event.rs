@@ -6,7 +6,7 @@ use crate::actions::witness::WitnessTraffic;
 use crate::network::arp_probe::ArpRound;
 use crate::network::frame::InFlightFrame;
 use crate::script::LastingFault;
-use systole_core::JobId;
+use systole_types::JobId;
 
 /// A scheduled event.
 #[derive(Debug, Clone)]

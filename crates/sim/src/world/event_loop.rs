@@ -8,7 +8,7 @@ use crate::node::QueuedInput;
 use crate::oracle::{ActualHolder, InvariantViolation};
 use crate::run::nanos;
 use crate::world::{ScheduledEvent, SimWorld};
-use systole_core::{GroupCondition, HostCheckResult, Input, JobKind};
+use systole_types::{GroupCondition, HostCheckResult, Input, JobKind};
 
 /// A wake-up that is later than this counts as a stall, as in the daemon.
 const STALL_NS: u64 = 100 * MS;

@@ -12,7 +12,7 @@ use crate::clock::{MS, SECOND};
 use crate::network::SimLinkKind;
 use crate::world::{ScheduledEvent, SimWorld};
 use jump::Baseline;
-use systole_core::{Beat, Input, Message, MessageBody, NetworkRequest, NetworkResponse, Output};
+use systole_types::{Beat, Input, Message, MessageBody, NetworkRequest, NetworkResponse, Output};
 
 /// The longest delay of a frame on a network in good condition.
 const LAN_LATENCY: u64 = MS;

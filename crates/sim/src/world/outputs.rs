@@ -5,7 +5,7 @@ use crate::actions::witness::SimStoreOperation;
 use crate::node::QueuedInput;
 use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
-use systole_core::{Event, Input, NetworkRequest, Output};
+use systole_types::{Event, Input, NetworkRequest, Output};
 
 /// More outputs than this for one input indicate an endless loop.
 const OUTPUTS_MAX: usize = 10_000;

@@ -3,7 +3,7 @@
 
 use crate::network::SimLinkKind;
 use crate::world::SimWorld;
-use systole_core::{ClusterResponse, Event, GroupCondition, Job, JobKind, LinkName, Output};
+use systole_types::{ClusterResponse, Event, GroupCondition, Job, JobKind, LinkName, Output};
 
 /// The events of a run in chronological order.
 #[derive(Debug, Clone, Default)]

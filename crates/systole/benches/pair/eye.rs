@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
-use systole_core::{ClaimState, MessageBody};
 use systole_sys::udp::{DatagramBatch, DatagramInfo, UdpLink};
 use systole_sys::wait::{self, PollFd, PollFlags, monotonic_ns};
+use systole_types::{ClaimState, MessageBody};
 use systole_wire::{DigestMethod, KeyRing};
 
 /// ETH_P_ARP as the kernel wants it in a socket's protocol.

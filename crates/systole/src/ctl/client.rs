@@ -14,10 +14,10 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use systole_core::{ClusterRequest, ClusterResponse};
 use systole_host::paths::Paths;
 use systole_protocol::text::clean;
 use systole_protocol::{ControlRequest, ControlResponse, NOT_UNDERSTOOD, RequestKind, WitnessedPairStatus};
+use systole_types::{ClusterRequest, ClusterResponse};
 
 /// The size limit of a response. It leaves room for the latest decisions about a thousand groups.
 const ANSWER_MAX: u64 = 64 << 20;

@@ -3,10 +3,11 @@
 
 use std::path::Path;
 use std::time::{Duration, Instant};
-use systole_core::{GroupId, Message, NodeName, WitnessVoter};
+use systole_core::WitnessVoter;
 use systole_host::machine::new_session_id;
 use systole_host::rate_limit::SlidingWindow;
 use systole_host::state::{DiskDirectory, FileContent, StateStore, WriterProcess, grants};
+use systole_types::{GroupId, Message, NodeName};
 
 /// The rate limit for logging write failures.
 const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(600));

@@ -9,12 +9,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use systole_config::WitnessedCluster;
-use systole_core::{Generation, Message, Moment, WitnessVoter};
+use systole_core::WitnessVoter;
 use systole_host::config_files::keys::wire_keys;
 use systole_host::machine::new_session_id;
 use systole_host::rate_limit::SlidingWindow;
 use systole_protocol::WitnessedPairStatus;
 use systole_sys::wait::{monotonic_ns, wall_ms};
+use systole_types::{Generation, Message, Moment};
 use systole_wire::{MessageStamp, WireSession};
 
 /// After a failed search, frames from unknown senders are dropped for this multiple of its duration. A flood then uses

@@ -4,10 +4,10 @@
 //! `f` for a fence device, `s` for a timeout, or `w` and the identity of a witness.
 
 use super::{SplitParts, eight_digits, flag, hex, letter, of_letter, push_digits, push_hex};
-use systole_core::GroupId;
-use systole_core::message::beat::BEAT_VERSION;
-use systole_core::quorum::vote::NodeIndex;
-use systole_core::replica::grant::{GrantAnnouncement, GrantArbiter, GrantRequest, GrantTerm, WriteGrant};
+use systole_types::GroupId;
+use systole_types::grant::{GrantAnnouncement, GrantArbiter, GrantRequest, GrantTerm, WriteGrant};
+use systole_types::message::beat::BEAT_VERSION;
+use systole_types::vote::NodeIndex;
 
 const ASKING: [(GrantRequest, &str); 4] = [
     (GrantRequest::Nobody, "n"),

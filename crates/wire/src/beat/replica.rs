@@ -8,8 +8,8 @@
 use super::{
     CLAIMS_MAX, eight_digits, free_text_within, hex, letter, of_letter, push_digits, push_free_text, push_hex,
 };
-use systole_core::GroupId;
-use systole_core::replica::data::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaReport, TEXT_MAX};
+use systole_types::GroupId;
+use systole_types::replication::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaReport, TEXT_MAX};
 
 pub(crate) const FIELD: &str = "sy_data";
 

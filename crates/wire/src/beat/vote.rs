@@ -11,8 +11,8 @@
 //! absent.
 
 use super::{SplitParts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
-use systole_core::message::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
-use systole_core::quorum::vote::{
+use systole_types::message::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
+use systole_types::vote::{
     ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, StoreChallenge, StoreHead, Vote,
 };
 

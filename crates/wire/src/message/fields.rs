@@ -3,7 +3,7 @@
 use super::{NODES_MAX, TEXT_MAX, is_clean};
 use crate::frame::{FieldValue, Frame};
 use crate::reject::DecodeError;
-use systole_core::{NodeName, Uuid};
+use systole_types::{NodeName, Uuid};
 
 type Name = &'static str;
 

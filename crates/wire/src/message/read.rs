@@ -5,8 +5,8 @@ use super::{IPFAIL, MessageStamp};
 use crate::beat;
 use crate::frame::Frame;
 use crate::reject::DecodeError;
-use systole_core::message::LegacyGroupSet;
-use systole_core::{Beat, Generation, Message, MessageBody, NodeState, Sequence};
+use systole_types::message::LegacyGroupSet;
+use systole_types::{Beat, Generation, Message, MessageBody, NodeState, Sequence};
 
 pub(super) fn read(frame: &Frame) -> Result<(Message, MessageStamp), DecodeError> {
     let fields = FrameReader(frame);

@@ -7,8 +7,8 @@ use crate::frame::FieldValue;
 use crate::keys::KeyRing;
 use crate::netstring::{decode_net, encode_net};
 use crate::text::{decode_text, encode_text};
-use systole_core::message::LegacyGroupSet;
-use systole_core::{
+use systole_types::message::LegacyGroupSet;
+use systole_types::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, MessageBody, NodeName, NodeState, PeerAck, Sequence,
 };
 
@@ -126,7 +126,7 @@ fn our_beat(claims: u32) -> (Message, MessageStamp) {
     };
     let message = Message {
         from: node("nico"),
-        uuid: Some(systole_core::Uuid([7; 16])),
+        uuid: Some(systole_types::Uuid([7; 16])),
         to: None,
         to_uuid: None,
         generation: Some(Generation(0x6b03_2a58)),

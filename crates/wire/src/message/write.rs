@@ -3,8 +3,8 @@
 use super::{EncodeError, IPFAIL, MessageStamp, NODES_MAX, is_clean};
 use crate::beat;
 use crate::frame::{FieldValue, Frame};
-use systole_core::message::LegacyGroupSet;
-use systole_core::{Beat, Message, MessageBody, NodeName, Uuid};
+use systole_types::message::LegacyGroupSet;
+use systole_types::{Beat, Message, MessageBody, NodeName, Uuid};
 
 type Name = &'static str;
 

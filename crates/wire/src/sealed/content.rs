@@ -10,7 +10,7 @@
 use crate::frame::{FieldValue, Frame};
 use crate::netstring::{parse_fields, put_fields};
 use crate::reject::DecodeError;
-use systole_core::Sequence;
+use systole_types::Sequence;
 
 /// The template number of a message that no short heartbeat will refer to.
 pub(crate) const NO_TEMPLATE: u64 = 0;

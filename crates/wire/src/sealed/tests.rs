@@ -6,7 +6,7 @@ use crate::frame::FieldValue;
 use crate::{TextStream, decode_datagram, encode_net};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use systole_core::Sequence;
+use systole_types::Sequence;
 
 const HEADER_OF_ALPHA: SealedHeader = SealedHeader { sender: 0x5d8b_6dab, session: 0x0102_0304_0506_0708, number: 9 };
 

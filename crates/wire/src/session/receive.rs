@@ -8,7 +8,7 @@ use crate::reject::DecodeError;
 use crate::sealed::content::{NO_TEMPLATE, SealedContent};
 use crate::sealed::{self, SealedHeader};
 use crate::verified::Verified;
-use systole_core::{Generation, Message, NodeName, PeerAck, Sequence};
+use systole_types::{Generation, Message, NodeName, PeerAck, Sequence};
 
 /// The number of sessions tracked per peer. Replays of old sessions are authentic too, so one is not enough.
 const SESSIONS_MAX: usize = 4;

@@ -5,7 +5,7 @@ use crate::frame::Frame;
 use crate::message::EncodeError;
 use crate::sealed::content::{NO_TEMPLATE, SealedContent};
 use std::sync::Arc;
-use systole_core::{Generation, Message, MessageBody, PeerAck, Sequence};
+use systole_types::{Generation, Message, MessageBody, PeerAck, Sequence};
 
 /// Send full heartbeats after this many unacknowledged messages: the peer may have restarted and lost the template.
 const UNCONFIRMED_MAX: u64 = 4;

@@ -7,7 +7,7 @@ use super::*;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use std::sync::Arc;
-use systole_core::{Beat, Generation, MessageBody, NodeState, PeerAck, Sequence};
+use systole_types::{Beat, Generation, MessageBody, NodeState, PeerAck, Sequence};
 
 fn keys(active: u8) -> KeyRing {
     let both = [(1, DigestMethod::Sealed, b"ours".to_vec()), (2, DigestMethod::Sha1, b"open".to_vec())];

@@ -2,7 +2,7 @@
 
 use super::{StoreLocation, WitnessConfig, host_and_port};
 use std::net::IpAddr;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 impl WitnessConfig {
     /// Returns the name or address of each witness server. The server of a mounted directory is unknown.

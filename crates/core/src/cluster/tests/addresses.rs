@@ -1,7 +1,7 @@
 //! Tests of when a stopping group loses its service addresses.
 
 use super::world::{TestCluster, name, secs};
-use crate::{ClusterRequest, GroupSelection, Input};
+use systole_types::{ClusterRequest, GroupSelection, Input};
 
 fn keeps_addresses(world: &TestCluster) -> bool {
     world.nodes[&name("a")].core.as_ref().is_some_and(|core| core.entitled().next().is_some())

@@ -1,7 +1,7 @@
 //! Tests of a group that failed to stop: it is blocked until its resources have exited.
 
 use super::world::{KEY, TestCluster, secs};
-use crate::{ClaimState, ClusterRequest, GroupId, Input};
+use systole_types::{ClaimState, ClusterRequest, GroupId, Input};
 
 #[test]
 fn what_was_blocked_goes_on_when_it_has_ended_after_all() {
@@ -9,9 +9,9 @@ fn what_was_blocked_goes_on_when_it_has_ended_after_all() {
     let group = GroupId::of_key(KEY);
     world.input("a", Input::EndedAfterAll { group });
     assert_eq!(world.here("a"), ClaimState::Running, "what runs well is not touched");
-    world.ask("a", ClusterRequest::Standby { which: crate::GroupSelection::All });
-    let outcome = crate::JobOutcome::Stuck { why: "umount: busy".into() };
-    world.input("a", Input::JobDone { id: crate::JobId(1), group, outcome });
+    world.ask("a", ClusterRequest::Standby { which: systole_types::GroupSelection::All });
+    let outcome = systole_types::JobOutcome::Stuck { why: "umount: busy".into() };
+    world.input("a", Input::JobDone { id: systole_types::JobId(1), group, outcome });
     world.run(secs(5));
     assert_eq!(world.here("a"), ClaimState::Blocked);
     world.input("a", Input::EndedAfterAll { group });

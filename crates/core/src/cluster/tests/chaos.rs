@@ -2,8 +2,8 @@
 //! afterwards.
 
 use super::world::{KEY, TestCluster, millis, name, secs};
-use crate::{ClusterRequest, GroupSelection};
 use std::sync::Mutex;
+use systole_types::{ClusterRequest, GroupSelection};
 
 const WORDS: [GroupSelection; 4] =
     [GroupSelection::All, GroupSelection::Local, GroupSelection::Foreign, GroupSelection::Failback];

@@ -1,8 +1,8 @@
 //! Tests of the timeline of starts and stops that `systole why` shows.
 
 use super::world::{TestCluster, name, secs};
-use crate::status::TimeoutReason;
-use crate::{ArpProbeMode, ClusterRequest, GroupDecision, GroupSelection};
+use systole_types::status::TimeoutReason;
+use systole_types::{ArpProbeMode, ClusterRequest, GroupDecision, GroupSelection};
 
 fn decision(world: &TestCluster, node: &str) -> GroupDecision {
     let core = world.core(node);

@@ -1,7 +1,7 @@
 //! Tests of crash notices, the first heartbeat after a stall, and lost frames.
 
 use super::world::{TestCluster, millis, name, secs};
-use crate::{ClaimState, Event, Input};
+use systole_types::{ClaimState, Event, Input};
 
 /// Kills node a and sends its crash notice, of which the first `ahead` messages are lost.
 fn crash_with_notice(world: &mut TestCluster, ahead: usize) {

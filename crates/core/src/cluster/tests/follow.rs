@@ -1,7 +1,7 @@
 //! Tests of groups that follow a leader instead of the normal placement rules.
 
 use super::world::{KEY, TestCluster, secs};
-use crate::{GroupId, Input, LeaderState};
+use systole_types::{GroupId, Input, LeaderState};
 
 #[test]
 fn where_two_nodes_say_that_they_lead_nothing_moves() {

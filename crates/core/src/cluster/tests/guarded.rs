@@ -1,9 +1,9 @@
 //! Tests in which the core is forced to misbehave: the guard vetoes the output, and the cluster keeps working.
 
 use super::world::{TestCluster, secs};
-use crate::api::output::Assertion;
 use crate::group::GroupStep;
-use crate::{ClaimState, Event, Input, JobKind, Output};
+use systole_types::api::output::Assertion;
+use systole_types::{ClaimState, Event, Input, JobKind, Output};
 
 #[test]
 fn a_start_against_a_living_holder_is_not_given_out() {

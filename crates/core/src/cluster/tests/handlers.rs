@@ -1,10 +1,11 @@
 //! A replication handler that requests the write grant blocks writes until the response, so it must always get one.
 
 use super::world::{TestCluster, secs};
-use crate::quorum::vote::NodeIndex;
+use crate::Cluster;
 use crate::replica::LocalReplica;
-use crate::replica::grant::{GrantRecords, ReplicaSettings};
-use crate::{Cluster, ClusterRequest, ClusterResponse, GroupId, Input, Moment, Output, RequestId};
+use systole_types::grant::{GrantRecords, ReplicaSettings};
+use systole_types::vote::NodeIndex;
+use systole_types::{ClusterRequest, ClusterResponse, GroupId, Input, Moment, Output, RequestId};
 
 const HANDLER: RequestId = RequestId(7);
 

@@ -6,8 +6,8 @@ mod pings;
 
 use super::numbering::fixture::{LegacyFixture, OURS, settings, status};
 use super::world::{millis, name, secs};
-use crate::message::LegacyGroupSet;
-use crate::{
+use systole_types::message::LegacyGroupSet;
+use systole_types::{
     ClaimState, Failback, Generation, GroupId, GroupSettings, Input, JobKind, JobOutcome, MessageBody, NodeState,
     Sequence,
 };
@@ -27,22 +27,22 @@ fn pair(failback: Failback) -> LegacyFixture {
     pair_with(failback, vec![])
 }
 
-fn pair_with(failback: Failback, pings: Vec<crate::NodeName>) -> LegacyFixture {
+fn pair_with(failback: Failback, pings: Vec<systole_types::NodeName>) -> LegacyFixture {
     let group = |key: &str, home: &str, other: &str| GroupSettings {
         id: GroupId::of_key(key),
         key: key.into(),
         label: None,
         nodes: vec![name(home), name(other)],
         interfaces: vec!["eth0".into()],
-        probe: crate::ArpProbeMode::Off,
-        retries: crate::RetryLimit::default(),
+        probe: systole_types::ArpProbeMode::Off,
+        retries: systole_types::RetryLimit::default(),
         has_data: false,
         warm: false,
         follows: false,
         replica: None,
     };
     let groups = vec![group(THEIRS, "a", "b"), group(MINE, "b", "a")];
-    let settings = crate::ClusterSettings { failback, groups, pings, ..settings() };
+    let settings = systole_types::ClusterSettings { failback, groups, pings, ..settings() };
     LegacyFixture::of(
         settings,
         crate::NodeIdentity {
@@ -85,7 +85,7 @@ impl LegacyFixture {
     }
 
     fn nothing_runs(&mut self) {
-        let found = [THEIRS, MINE].map(|key| (GroupId::of_key(key), crate::GroupCondition::Stopped));
+        let found = [THEIRS, MINE].map(|key| (GroupId::of_key(key), systole_types::GroupCondition::Stopped));
         self.input(Input::HandsUp { found: found.into() });
     }
 
@@ -210,7 +210,7 @@ fn an_offer_that_comes_too_early_is_answered_when_something_can_run_here() {
 #[test]
 fn expired_offer_is_requested_again() {
     let mut b = pair(Failback::On);
-    b.core.settings.timing = crate::Timing::new(secs(1), secs(4), secs(4), secs(20)).unwrap();
+    b.core.settings.timing = systole_types::Timing::new(secs(1), secs(4), secs(4), secs(20)).unwrap();
     b.input(Input::HandsDown);
     b.meets();
     b.peer_sends(report(LegacyGroupSet::All, true));
@@ -286,7 +286,7 @@ fn our_goodbye_comes_after_everything_is_released_and_can_be_asked_for_again() {
     b.work();
     b.peer_sends(ask(LegacyGroupSet::Foreign, "done"));
     b.resources();
-    b.input(Input::Requested { id: crate::RequestId(1), ask: crate::ClusterRequest::Shutdown });
+    b.input(Input::Requested { id: systole_types::RequestId(1), ask: systole_types::ClusterRequest::Shutdown });
     let farewell = MessageBody::Resource {
         hold: LegacyGroupSet::None,
         full: true,
@@ -311,11 +311,11 @@ fn our_goodbye_comes_after_everything_is_released_and_can_be_asked_for_again() {
 #[test]
 fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
     let mut b = settled(Failback::On);
-    b.input(Input::Requested { id: crate::RequestId(1), ask: crate::ClusterRequest::Shutdown });
+    b.input(Input::Requested { id: systole_types::RequestId(1), ask: systole_types::ClusterRequest::Shutdown });
     b.work();
     assert!(b.resources().contains(&MessageBody::ShutDone));
     b.input(Input::HandsDown);
-    b.input(Input::HandsUp { found: vec![(GroupId::of_key(MINE), crate::GroupCondition::Partial)] });
+    b.input(Input::HandsUp { found: vec![(GroupId::of_key(MINE), systole_types::GroupCondition::Partial)] });
     let later = b.core.clock.now + secs(5);
     // The first tick sends a liveness request to the late peer, and asks for an immediate second tick.
     b.core.handle(later, Input::Tick);

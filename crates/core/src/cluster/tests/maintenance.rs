@@ -1,8 +1,8 @@
 //! Tests of maintenance: nothing moves during it, it ends by itself, and each group then runs on one node.
 
 use super::world::{KEY, TestCluster, millis, name, secs};
-use crate::api::output::GroupChange;
-use crate::{
+use systole_types::api::output::GroupChange;
+use systole_types::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, Event, GroupId, Input, JobOutcome, RequestId,
 };
 

@@ -6,8 +6,8 @@ mod incarnations;
 mod reused_generation;
 
 use super::world::{millis, name, secs};
-use crate::{Event, Message, MessageBody, NodeState, Sequence};
 use fixture::{LegacyFixture, OURS, THEIRS, status};
+use systole_types::{Event, Message, MessageBody, NodeState, Sequence};
 
 fn rexmit(number: u64) -> MessageBody {
     MessageBody::Rexmit { first: Sequence(number), last: Sequence(number) }
@@ -157,7 +157,7 @@ fn requests_for_others_or_of_another_life_are_not_answered() {
     message.to = Some(name("c"));
     b.receive(message.clone());
     message.to = Some(name("b"));
-    message.generation = Some(crate::Generation(499));
+    message.generation = Some(systole_types::Generation(499));
     b.receive(message);
     assert!(b.said.is_empty(), "{:?}", b.said);
 }
@@ -194,13 +194,13 @@ fn a_flood_of_changes_is_no_flood_of_beats() {
     b.pass_beating(3);
     b.said.clear();
     for round in 0..1000_u32 {
-        b.input(crate::Input::CarrierChanged { interface: "eth0".into(), carrier: round % 2 == 1 });
+        b.input(systole_types::Input::CarrierChanged { interface: "eth0".into(), carrier: round % 2 == 1 });
         b.pass(millis(1));
     }
     let beats = b.beats().len();
     assert!((100..=220).contains(&beats), "{beats} beats in a second");
     b.said.clear();
     b.pass(millis(200));
-    b.input(crate::Input::CarrierChanged { interface: "eth0".into(), carrier: false });
+    b.input(systole_types::Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     assert_eq!(b.beats().len(), 1, "at once again");
 }

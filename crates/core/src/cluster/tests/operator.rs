@@ -1,7 +1,7 @@
 //! Tests of operator commands around partitions, and among nodes whose configurations differ.
 
 use super::world::{TestCluster, name, secs};
-use crate::{ClusterRequest, ClusterResponse, Event, GroupSelection};
+use systole_types::{ClusterRequest, ClusterResponse, Event, GroupSelection};
 
 #[test]
 fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {

@@ -1,7 +1,7 @@
 //! Tests of forged, reused and outdated sequence numbers, from which the nodes must recover.
 
 use super::world::{KEY, LINKS, TestCluster, millis, name, secs};
-use crate::{
+use systole_types::{
     Claim, ClaimState, ClusterRequest, Event, Fitness, Generation, GroupCondition, GroupId, GroupSelection, Input,
     LinkName, Message, MessageBody, NodeState, Sequence,
 };

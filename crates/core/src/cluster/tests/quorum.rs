@@ -2,8 +2,8 @@
 //! repeated fencing.
 
 use super::world::{TestCluster, name, secs};
-use crate::readiness::SafeguardHealth;
-use crate::{QuorumSettings, ThirdVoter};
+use systole_types::readiness::SafeguardHealth;
+use systole_types::{QuorumSettings, ThirdVoter};
 
 #[test]
 fn a_witness_that_has_not_answered_yet_is_neither_healthy_nor_failed() {

@@ -1,8 +1,8 @@
 //! Tests in which a group is renamed in the haresources of one node only. Its addresses must not come up twice.
 
 use super::world::{TestCluster, millis, name, secs};
-use crate::api::output::GroupChange;
-use crate::{ArpProbeMode, ClusterRequest, Event, Failback, GroupSelection, Timing};
+use systole_types::api::output::GroupChange;
+use systole_types::{ArpProbeMode, ClusterRequest, Event, Failback, GroupSelection, Timing};
 
 /// Returns a cluster whose active node a has restarted with a different key for the group.
 fn renamed(probe: ArpProbeMode, nodes: &[&str]) -> TestCluster {

@@ -2,9 +2,9 @@
 
 use super::overtaken::forged;
 use super::world::{KEY, LINKS, TestCluster, millis, name, secs};
-use crate::api::output::GroupChange;
-use crate::{ClaimState, Event, GroupId, Input, JobId, JobOutcome, LinkName, Moment};
 use std::time::Duration;
+use systole_types::api::output::GroupChange;
+use systole_types::{ClaimState, Event, GroupId, Input, JobId, JobOutcome, LinkName, Moment};
 
 const WHY: &str = "apache2: its main process has ended";
 

@@ -1,8 +1,8 @@
 //! Tests of warm services: they run on both nodes, and a node without them cannot take the group.
 
 use super::world::{KEY, TestCluster, name, secs};
-use crate::api::output::GroupChange;
-use crate::{ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, WarmState};
+use systole_types::api::output::GroupChange;
+use systole_types::{ClaimState, ClusterRequest, Event, Fitness, GroupId, Input, WarmState};
 
 const WHY: &str = "apache2: its main process has ended";
 
@@ -38,7 +38,7 @@ fn failed_warm_service_is_restarted_after_a_switchover() {
     let mut world = warm_pair();
     fails(&mut world, "a");
     assert_eq!(world.here("a"), ClaimState::Starting);
-    world.ask("a", ClusterRequest::Standby { which: crate::GroupSelection::All });
+    world.ask("a", ClusterRequest::Standby { which: systole_types::GroupSelection::All });
     world.until(secs(1), "b serves", |w| w.serves("b"));
     world.until(secs(3), "a is ready", |w| fitness(w, "a") == Fitness::Fit);
     assert!(world.nodes[&name("a")].warm, "and not for having been so once");
@@ -134,7 +134,7 @@ fn what_failed_too_often_and_may_be_tried_at_once_does_not_count_as_ready() {
     let group = &mut world.node("b").core.as_mut().unwrap().groups[0];
     for failure in 0..4 {
         group.warm.state = WarmState::Warm;
-        drop(group.fail_on_standby(WHY, crate::Moment::from_ms(10_000 + failure)));
+        drop(group.fail_on_standby(WHY, systole_types::Moment::from_ms(10_000 + failure)));
     }
     drop(group.try_again("nobody else can run it"));
     assert!(group.lacks_warmth());

@@ -5,13 +5,13 @@ mod outputs;
 mod time;
 
 use crate::cluster::{Cluster, NodeIdentity};
-use crate::{
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use systole_types::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, ClusterSettings, Event, Failback, Generation,
     GroupCondition, GroupId, GroupSettings, HostCheckResult, Input, Job, LinkName, Message, MessageBody, Moment,
     NodeName, Output, RequestId, Sequence, Timing, Uuid,
 };
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
 pub const KEY: &str = "IPaddr2::192.0.2.36/24/eth0:0";
@@ -45,9 +45,9 @@ pub struct TestNode {
     /// The persisted groups that each peer failed to stop.
     pub unstopped: BTreeMap<NodeName, BTreeSet<GroupId>>,
     /// The persisted maintenance record, and the time at which it was written.
-    pub paused: Option<(Moment, crate::MaintenanceRecord)>,
+    pub paused: Option<(Moment, systole_types::MaintenanceRecord)>,
     /// The heartbeat gap statistics that the core has asked to persist.
-    pub gaps: Vec<(NodeName, crate::ObservedGaps)>,
+    pub gaps: Vec<(NodeName, systole_types::ObservedGaps)>,
     pub events: Vec<(Moment, Event)>,
     pub answers: Vec<(RequestId, ClusterResponse)>,
     /// The interfaces on which neighbours are being probed.
@@ -58,7 +58,7 @@ pub struct TestNode {
     pub warm: bool,
     pub warmed: u32,
     /// The job in progress.
-    pub job: Option<crate::JobId>,
+    pub job: Option<systole_types::JobId>,
     pub carrier: bool,
     /// Makes every start on this node fail.
     pub broken: bool,
@@ -240,7 +240,7 @@ impl TestCluster {
                 nodes: preferred,
                 interfaces: vec![self.service.to_owned()],
                 probe: self.probe,
-                retries: crate::RetryLimit::default(),
+                retries: systole_types::RetryLimit::default(),
                 has_data: self.once,
                 warm: self.warm,
                 follows: self.follows,

@@ -1,9 +1,9 @@
 //! The state of the ARP probes for one group's service addresses. See arp.rs for when they are sent.
 
-use crate::api::network::ArpProbeResult;
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::api::network::ArpProbeResult;
+use systole_types::time::Moment;
 
 /// The delay before the next round after a host has answered. It is short at first, as the address may be about to
 /// expire.

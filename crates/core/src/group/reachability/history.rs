@@ -1,10 +1,10 @@
 //! Tracks whether a peer has reached more ping nodes than this node for long enough to move a group. This replaces
 //! Heartbeat's ipfail (decision 18).
 
-use crate::time::Moment;
-use crate::util::backoff::{backoff_delay, backoff_reset_after};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use systole_types::time::Moment;
+use systole_types::util::backoff::{backoff_delay, backoff_reset_after};
 
 /// The reachability history of one group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,8 +82,8 @@ impl ReachabilityHistory {
 #[cfg(test)]
 mod tests {
     use super::ReachabilityHistory;
-    use crate::time::Moment;
     use std::time::Duration;
+    use systole_types::time::Moment;
 
     const USUAL: Duration = Duration::from_secs(6);
     const DEADTIME: Duration = Duration::from_secs(10);

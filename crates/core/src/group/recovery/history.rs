@@ -1,11 +1,11 @@
 //! The failure history of a group on this node: restarts within a sliding window, bans and retry times.
 
-use crate::settings::RetryLimit;
-use crate::time::Moment;
-use crate::util::backoff::backoff_delay;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
+use systole_types::settings::RetryLimit;
+use systole_types::time::Moment;
+use systole_types::util::backoff::backoff_delay;
 
 /// The initial retry delay while no node runs the group. The first retry is immediate; then this delay doubles each
 /// time.

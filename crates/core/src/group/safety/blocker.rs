@@ -1,10 +1,10 @@
 //! The reasons why it is not safe to start a group, and their messages.
 
 use super::evidence::{describe_rejection, rejection_advice};
-use crate::api::command::SuggestedCommand::{Cleanup, Reload, Takeover, TakeoverNow};
-use crate::api::input::RejectReason;
-use crate::names::NodeName;
 use std::fmt;
+use systole_types::api::command::SuggestedCommand::{Cleanup, Reload, Takeover, TakeoverNow};
+use systole_types::api::input::RejectReason;
+use systole_types::names::NodeName;
 
 /// The advice for a peer that is known to be alive: no command overrides it.
 const FORCE: &str = "to force a failover, power off";

@@ -1,9 +1,9 @@
 //! The messages that explain why a start was safe.
 
 use super::{ArpEvidence, ReleaseReason, StartEvidence};
-use crate::api::command::SuggestedCommand::Reload;
-use crate::api::input::RejectReason;
 use std::fmt;
+use systole_types::api::command::SuggestedCommand::Reload;
+use systole_types::api::input::RejectReason;
 
 impl fmt::Display for StartEvidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,8 +1,8 @@
 //! Accessors of `SafeToTake`.
 
 use super::{ReleaseReason, SafeToTake, StartEvidence};
-use crate::api::cause::StartCause;
-use crate::names::{GroupId, NodeName};
+use systole_types::api::cause::StartCause;
+use systole_types::names::{GroupId, NodeName};
 
 impl SafeToTake {
     /// Returns the peer that released the group to this node, if a release is the evidence.

@@ -1,12 +1,12 @@
 //! Decides when a standby starts and stops the warm services of a group.
 
-use crate::api::job::JobKind;
-use crate::api::job::WarmState;
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
-use crate::status::WarmStatus;
+use systole_types::api::job::JobKind;
+use systole_types::api::job::WarmState;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
+use systole_types::status::WarmStatus;
 
 impl Cluster {
     /// Starts or stops the warm services on a standby. On the active node, the start of the group includes them.

@@ -1,11 +1,11 @@
 //! Messages that explain why a node cannot run a group.
 
-use crate::api::command::SuggestedCommand::Cleanup;
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
-use crate::message::beat::{ClaimState, Fitness};
-use crate::names::NodeName;
 use crate::peer::PeerProtocol;
+use systole_types::api::command::SuggestedCommand::Cleanup;
+use systole_types::message::beat::{ClaimState, Fitness};
+use systole_types::names::NodeName;
 
 /// Builds the refusal for a move that no peer can accept.
 pub(crate) fn why_nobody(cluster: &Cluster, index: usize) -> String {

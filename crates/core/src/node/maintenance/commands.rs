@@ -4,18 +4,18 @@
 //! Switching off applies here immediately, and on the peers with the next heartbeat.
 
 use super::{LONGEST, MaintenanceState, NUMBER_MAX, NotifyingNode};
-use crate::api::command::SuggestedCommand::{EndMaintenance, ProlongMaintenance, ShowStatus};
-use crate::api::input::{ClusterRequest, ClusterResponse, RequestId};
-use crate::api::output::{MaintenanceStep, Output};
 use crate::cluster::Cluster;
 use crate::group::{ManagedGroup, safety};
-use crate::message::beat::{ClaimState, MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX, MaintenanceRecord};
-use crate::names::{GroupId, NodeName};
 use crate::node::commands;
 use crate::node::requests::PendingMaintenance;
 use crate::peer::PeerProtocol;
-use crate::time::ms32;
 use std::time::Duration;
+use systole_types::api::command::SuggestedCommand::{EndMaintenance, ProlongMaintenance, ShowStatus};
+use systole_types::api::input::{ClusterRequest, ClusterResponse, RequestId};
+use systole_types::api::output::{MaintenanceStep, Output};
+use systole_types::message::beat::{ClaimState, MAINTENANCE_GROUPS_MAX, MAINTENANCE_REASON_MAX, MaintenanceRecord};
+use systole_types::names::{GroupId, NodeName};
+use systole_types::time::ms32;
 
 /// The default duration of a maintenance.
 const DEFAULT_DURATION: Duration = Duration::from_secs(3600);
@@ -262,7 +262,7 @@ impl Cluster {
                 commands::matching(self, *which, |_, _| true)
             }
             ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => {
-                commands::matching(self, crate::GroupSelection::All, |_, _| true)
+                commands::matching(self, systole_types::GroupSelection::All, |_, _| true)
             }
             ClusterRequest::Move { group, .. } => {
                 (0..self.groups.len()).filter(|index| self.groups[*index].settings.key == *group).collect()

@@ -1,20 +1,20 @@
 //! The lifecycle of a maintenance: applying a record, sharing it with the peers, and inspecting the groups at its end.
 
 use super::{DRIFT, LONGEST, MaintenanceStage, MaintenanceState, NUMBER_MAX, NotifyingNode, SOON};
-use crate::api::job::JobKind;
-use crate::api::output::{Event, MaintenanceStep, Output};
 use crate::cluster::Cluster;
 use crate::group::GroupStep;
-use crate::message::beat::{ClaimState, MaintenanceRecord};
-use crate::names::{GroupId, NodeName, Sequence};
 use crate::node::restart::lifetime_s;
 use crate::node::sending::SHUTDOWN_NOTICES;
 use crate::node::{LifecycleStage, progress};
 use crate::peer::Peer;
-use crate::settings::timing::EXPIRED_WITHIN;
-use crate::status::MaintenanceStatus;
-use crate::time::{Moment, ms};
 use std::time::Duration;
+use systole_types::api::job::JobKind;
+use systole_types::api::output::{Event, MaintenanceStep, Output};
+use systole_types::message::beat::{ClaimState, MaintenanceRecord};
+use systole_types::names::{GroupId, NodeName, Sequence};
+use systole_types::settings::timing::EXPIRED_WITHIN;
+use systole_types::status::MaintenanceStatus;
+use systole_types::time::{Moment, ms};
 
 impl Cluster {
     /// Returns whether the group is under maintenance.

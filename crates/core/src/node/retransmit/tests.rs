@@ -2,10 +2,10 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::{RetransmitBuffer, RetransmitResponse};
-use crate::message::beat::{Beat, Claim, ClaimState, Fitness};
-use crate::message::{Message, MessageBody, NodeState};
-use crate::names::{Generation, GroupId, NodeName, Sequence};
-use crate::time::Moment;
+use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
+use systole_types::message::{Message, MessageBody, NodeState};
+use systole_types::names::{Generation, GroupId, NodeName, Sequence};
+use systole_types::time::Moment;
 
 fn message(number: u64, body: MessageBody) -> Message {
     Message {

@@ -1,9 +1,9 @@
 //! Tests of the heartbeat gap statistics.
 
 use super::GapTracker;
-use crate::Moment;
-use crate::peer::fastdead::ObservedGaps;
 use std::time::Duration;
+use systole_types::Moment;
+use systole_types::fastdead::ObservedGaps;
 
 const fn ms(ms: u64) -> Duration {
     Duration::from_millis(ms)

@@ -2,9 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 use super::{ReceiveWindow, RetransmitRequests, SequencePosition};
-use crate::names::Sequence;
-use crate::time::Moment;
-use crate::time::clock::CoreClock;
+use crate::clock::CoreClock;
+use systole_types::names::Sequence;
+use systole_types::time::Moment;
 
 fn by(ms: u64) -> CoreClock {
     CoreClock::starting(at(ms))

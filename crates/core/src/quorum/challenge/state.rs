@@ -1,9 +1,9 @@
 //! The state of the witness store challenges in both directions.
 
-use crate::api::network::{ChallengeStep, StoreFault};
-use crate::quorum::vote::{ChallengeResponse, StoreChallenge};
-use crate::time::Moment;
 use serde::{Deserialize, Serialize};
+use systole_types::api::network::{ChallengeStep, StoreFault};
+use systole_types::time::Moment;
+use systole_types::vote::{ChallengeResponse, StoreChallenge};
 
 /// After a fault, this many challenges in a row must pass. A mount with a cache passes one whenever the cache expires.
 const PASSES: u8 = 3;

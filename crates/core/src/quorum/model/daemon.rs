@@ -4,9 +4,9 @@ use super::{
     BothActive, CORRECT, ModelParameters, QuorumBug, QuorumModelNode, WITH_PROMISES, explore, mistaken, was_taken,
 };
 use crate::quorum::ballot::{Ballot, VoterView};
-use crate::quorum::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use systole_types::vote::{ExclusionCause, ExclusionRequest, NodeIndex, Vote};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct WitnessModelState {

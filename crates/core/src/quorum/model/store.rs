@@ -3,12 +3,12 @@
 use super::{
     BothActive, CORRECT, ModelParameters, QuorumBug, QuorumModelNode, WITH_PROMISES, explore, mistaken, was_taken,
 };
-use crate::api::network::EntryOrigin;
 use crate::quorum::store_view::{StoreIntent, StoreView};
-use crate::quorum::vote::{QuorumRule, StoreHead};
-use crate::time::Moment;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use systole_types::api::network::EntryOrigin;
+use systole_types::time::Moment;
+use systole_types::vote::{QuorumRule, StoreHead};
 
 /// Entry numbers and times are relative to these constants, to keep the state space finite.
 const NEWEST: u64 = 10;

@@ -5,7 +5,7 @@ use crate::executor::ExecutorOptions;
 use crate::testing::{ExecutorFixture, in_private_network, write_script};
 use rustix::mount::{MountFlags, mount};
 use systole_config::ResourceKind;
-use systole_core::{GroupCondition, JobKind, JobOutcome};
+use systole_types::{GroupCondition, JobKind, JobOutcome};
 
 #[test]
 fn timeouts_are_found_in_every_spelling_that_agents_use() {

@@ -9,7 +9,7 @@ use crate::testing::{skip_time, until, with_limits, write_script};
 use std::time::Duration;
 use systole_config::service_options::MonitorInterval;
 use systole_config::{Resource, ResourceKind};
-use systole_core::{GroupCondition, JobKind, JobOutcome};
+use systole_types::{GroupCondition, JobKind, JobOutcome};
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 

@@ -1,9 +1,9 @@
 //! The evidence for a fence: its last switching test, and its status requests.
 
 use super::*;
-use systole_core::readiness::{FenceTestResult, SafeguardHealth};
 use systole_host::state::fences::record;
 use systole_protocol::FindingKind;
+use systole_types::readiness::{FenceTestResult, SafeguardHealth};
 
 #[tokio::test]
 async fn a_device_that_has_failed_its_test_is_not_used_until_it_passes_one() {

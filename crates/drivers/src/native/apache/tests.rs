@@ -9,7 +9,7 @@ use crate::work::GroupExecutor;
 use rustix::mount::MountFlags;
 use std::io::{Read, Write};
 use systole_config::ResourceKind;
-use systole_core::{GroupCondition, JobKind, JobOutcome};
+use systole_types::{GroupCondition, JobKind, JobOutcome};
 
 /// Private, empty directories for Apache. Dropping this kills any Apache that is left.
 struct ApacheSandbox;

@@ -7,7 +7,7 @@ use crate::testing::{
 };
 use std::io::{BufRead, BufReader, Write};
 use systole_config::{Resource, ResourceKind};
-use systole_core::{GroupCondition, JobKind, JobOutcome};
+use systole_types::{GroupCondition, JobKind, JobOutcome};
 
 fn mail(word: &str) -> Resource {
     resource(word, ResourceKind::MailTo)

@@ -5,8 +5,8 @@ use crate::network::wire::{Mac, format_mac};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
-use systole_core::Event;
 use systole_protocol::AddressConflict;
+use systole_types::Event;
 
 /// An address is defended at most once in this time (RFC 5227, DEFEND_INTERVAL).
 const DEFEND: Duration = Duration::from_secs(10);

@@ -7,11 +7,11 @@ use crate::network::testing::{node, spec};
 use crate::testing::{VirtualTime, found, in_private_network, ip, until, veth_pair};
 use std::time::Duration;
 use systole_config::address::AddressSpec;
-use systole_core::Event;
 use systole_protocol::AddressConflict;
 use systole_sys::announce::Announcer;
 use systole_sys::netlink::Netlink;
 use systole_sys::probe::NeighbourSocket;
+use systole_types::Event;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The MAC address of the conflicting host, which no local interface has.

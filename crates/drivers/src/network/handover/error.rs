@@ -3,7 +3,7 @@
 use crate::agent::process::{CallError, ExitFailure};
 use crate::network::error::{AddressProbeError, NetworkError};
 use std::io;
-use systole_core::NodeName;
+use systole_types::NodeName;
 
 /// The reason why open connections cannot be kept. The switchover itself goes ahead.
 #[derive(Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use crate::work::GroupExecutor;
 use std::net::TcpListener;
 use std::process::Command;
 use systole_config::Resource;
-use systole_core::{JobKind, JobOutcome};
+use systole_types::{JobKind, JobOutcome};
 
 fn tables() -> String {
     let out = Command::new("nft").args(["list", "tables"]).output().expect("this test needs nftables");

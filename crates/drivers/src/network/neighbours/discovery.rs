@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Instant;
 use systole_config::Configuration;
-use systole_core::ExternalHost;
 use systole_host::links::resolve;
 use systole_sys::netlink::{AssignedAddress, Interface};
+use systole_types::ExternalHost;
 
 /// The router is probed in every round, other hosts once in this many, because switches rate-limit ARP.
 const ROUNDS: usize = 7;

@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use std::iter::{once, repeat};
 use std::net::IpAddr;
 use std::time::Duration;
-use systole_core::HostCheckResult;
 use systole_sys::netlink::Interface;
+use systole_types::HostCheckResult;
 use tokio::time::Instant;
 
 /// The number of probe rounds. Each additional one would add scheduling delay on a busy node.

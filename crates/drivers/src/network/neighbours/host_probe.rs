@@ -9,9 +9,9 @@ use crate::task::Locked;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use systole_core::{HostProbeProtocol, HostProbeSchedule, Input, LinkName, NetworkResponse, NodeName};
 use systole_protocol::bridge::ToHeart;
 use systole_sys::icmp::EchoSocket;
+use systole_types::{HostProbeProtocol, HostProbeSchedule, Input, LinkName, NetworkResponse, NodeName};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
-use systole_core::ExternalHost;
+use systole_types::ExternalHost;
 
 /// A host is forgotten after this much silence.
 const HOUR: Duration = Duration::from_secs(3600);

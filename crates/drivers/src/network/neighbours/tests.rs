@@ -6,7 +6,7 @@ use crate::network::testing::FarHost;
 use crate::network::wire::rate_limit::{ARP_LIMITER, ProbePriority};
 use crate::testing::{VirtualTime, configuration, in_private_network, ip, until, veth_pair};
 use systole_config::LinkConfig;
-use systole_core::{ExternalHost, HostCheckResult, HostProbeChange, HostProbeProtocol, Input, NetworkResponse};
+use systole_types::{ExternalHost, HostCheckResult, HostProbeChange, HostProbeProtocol, Input, NetworkResponse};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 const SPAN: Duration = Duration::from_millis(200);
@@ -146,8 +146,8 @@ fn heart_is_told_each_second_who_answers_and_who_no_longer_does() {
     });
 }
 
-fn beta() -> systole_core::NodeName {
-    systole_core::NodeName::new("beta").unwrap()
+fn beta() -> systole_types::NodeName {
+    systole_types::NodeName::new("beta").unwrap()
 }
 
 #[test]

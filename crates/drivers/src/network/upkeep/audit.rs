@@ -12,8 +12,8 @@ use crate::tick;
 use crate::work::TaskReport;
 use std::time::Instant;
 use systole_config::address::AddressSpec;
-use systole_core::{GroupId, Input};
 use systole_protocol::bridge::LogLevel;
+use systole_types::{GroupId, Input};
 
 /// The group fails when an address is missing in this many consecutive audits.
 const MISSING: u32 = 3;

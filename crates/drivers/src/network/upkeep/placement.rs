@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use systole_config::address::AddressSpec;
-use systole_core::GroupId;
 use systole_protocol::bridge::LogLevel;
 use systole_sys::netlink::KernelEvent;
+use systole_types::GroupId;
 
 /// The service addresses of each group.
 pub type GroupAddresses = Vec<(GroupId, Vec<AddressSpec>)>;

@@ -4,9 +4,9 @@
 use super::*;
 use std::path::Path;
 use std::sync::Arc;
-use systole_core::{Event, LinkName};
 use systole_drivers::testing::{address, configuration};
 use systole_protocol::bridge::StartupMessage;
+use systole_types::{Event, LinkName};
 use tokio::sync::mpsc;
 
 /// One side: node `me` of alpha and beta with `groups` groups.

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
-use systole_core::{Moment, SilenceTimeline};
+use systole_types::{Moment, SilenceTimeline};
 
 const GROUP: GroupId = GroupId(7);
 

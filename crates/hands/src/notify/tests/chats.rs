@@ -75,7 +75,7 @@ fn outage(groups: usize) -> Notification {
         let key = format!("Büro_{number}");
         let why = format!("{number} {}", AWKWARD.repeat(groups.min(50)));
         gather.add(Instant::now(), 0, group(GroupChange::Failed, &why).into());
-        status.groups.push(systole_core::status::GroupStatus { key, left_failed: Some(why), ..one.clone() });
+        status.groups.push(systole_types::status::GroupStatus { key, left_failed: Some(why), ..one.clone() });
     }
     let telling = NotificationDraft { batch: gather.take().unwrap().1, ..NotificationDraft::default() };
     compose::notice(&telling, Some(&status), &Default::default(), &words("alpha"), 0)

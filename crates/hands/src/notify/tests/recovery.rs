@@ -1,8 +1,8 @@
 //! Tests notifications about recoveries.
 
 use super::*;
-use systole_core::QuorumRule;
-use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::QuorumRule;
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
 
 #[tokio::test(start_paused = true)]
 async fn loss_and_return_of_the_witness_are_sent_once_each() {

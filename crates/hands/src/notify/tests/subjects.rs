@@ -1,7 +1,7 @@
 //! Tests titles with many groups, just after start-up, and in a split brain.
 
 use super::*;
-use systole_core::status::UptimePeriod;
+use systole_types::status::UptimePeriod;
 
 #[tokio::test(start_paused = true)]
 async fn a_takeover_of_fifty_groups_keeps_its_cause_and_its_count() {

@@ -2,9 +2,9 @@
 //! its first and last round, so that neither evicts the root cause.
 
 use std::collections::{BTreeMap, VecDeque};
-use systole_core::NodeName;
 use systole_protocol::HistoryEntry;
 use systole_protocol::text::{clean, several};
+use systole_types::NodeName;
 
 /// The placeholder for the group name in a message.
 pub const GROUP: &str = "\u{fffc}";

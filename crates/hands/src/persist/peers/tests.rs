@@ -7,12 +7,12 @@ use super::{AGAIN, HANGS, IdentityPersister};
 use rustix::mount::MountFlags;
 use std::path::Path;
 use std::time::Duration;
-use systole_core::{Generation, NodeName, Sequence};
 use systole_drivers::testing::{in_private_network, until};
 use systole_drivers::work::TaskReport;
 use systole_host::state::peers::{self, StoredPeer};
 use systole_host::state::{DiskDirectory, StateStore, WriterProcess};
 use systole_protocol::{Finding, FindingKind};
+use systole_types::{Generation, NodeName, Sequence};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 fn node(name: &str) -> NodeName {

@@ -3,10 +3,10 @@
 
 use super::*;
 use std::path::Path;
-use systole_core::readiness::SafeguardHealth;
 use systole_drivers::network::testing::FarHost;
 use systole_drivers::testing::{LONG, VirtualTime, address, configuration, in_private_network, ip, veth_pair};
 use systole_protocol::bridge::StartupMessage;
+use systole_types::readiness::SafeguardHealth;
 use tokio::sync::mpsc::{UnboundedReceiver, channel, unbounded_channel};
 
 const SERVICE: &str = "10.9.0.50/24/left";

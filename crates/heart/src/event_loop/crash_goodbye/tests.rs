@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
-use systole_core::{Claim, ClaimState, Fitness, GroupId, NodeName, NodeState};
+use systole_types::{Claim, ClaimState, Fitness, GroupId, NodeName, NodeState};
 
 fn beat(life: u64, number: u64, state: ClaimState, leaving: bool) -> Message {
     let claim = Claim { group: GroupId(1), state, epoch: 1, fitness: Fitness::Fit, to: None };

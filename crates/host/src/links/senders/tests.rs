@@ -79,8 +79,8 @@ fn a_replayed_frame_teaches_no_address() {
         to_uuid: None,
         generation: Some(Generation(7)),
         sequence: Some(Sequence(sequence)),
-        body: systole_core::MessageBody::Status {
-            state: systole_core::NodeState::Active,
+        body: systole_types::MessageBody::Status {
+            state: systole_types::NodeState::Active,
             deadtime_ms: None,
             flow_control: true,
             beat: None,

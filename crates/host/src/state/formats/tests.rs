@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{StoredIdentity, checksum, generation, generation_text, life, life_text, uuid, verify_checksum};
-use systole_core::{Generation, Uuid};
+use systole_types::{Generation, Uuid};
 
 const KNOWN: StoredIdentity =
     StoredIdentity { uuid: Uuid(*b"sixteen of bytes"), generation: Generation(1_795_368_773) };

@@ -3,7 +3,7 @@
 
 use super::{DailyGaps, add, change_keepalive, keepalive, keepalive_line, parse, text, week};
 use std::time::Duration;
-use systole_core::{NodeName, ObservedGaps};
+use systole_types::{NodeName, ObservedGaps};
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()

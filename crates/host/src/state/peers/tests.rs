@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 use super::{StoredPeer, StoredPeers, join, parse, text};
-use systole_core::{Generation, GroupId, NodeName, Sequence};
+use systole_types::{Generation, GroupId, NodeName, Sequence};
 
 fn entry(name: &str, life: u64, number: u64, unstopped: &[u32]) -> (NodeName, StoredPeer) {
     let unstopped = unstopped.iter().copied().map(GroupId).collect();

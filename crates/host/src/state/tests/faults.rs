@@ -2,7 +2,7 @@
 
 use super::{CaseCount, DiskImage, DiskModel, GENERATION, InjectedFault, LIFE, NEW, OLD, PEERS, UUID};
 use super::{heard, known, lived, run, start, starts_above, with};
-use systole_core::Generation;
+use systole_types::Generation;
 
 #[test]
 fn one_failed_call_and_then_a_power_cut_anywhere() {

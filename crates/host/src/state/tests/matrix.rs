@@ -4,7 +4,8 @@
 use super::{DiskImage, GENERATION, LIFE, NEW, OLD, PEERS, UUID, heard, known, lived};
 use crate::state::{DiskDirectory, StateStore, WriterProcess, load};
 use std::path::Path;
-use systole_core::{Generation, NodeIdentity};
+use systole_core::NodeIdentity;
+use systole_types::Generation;
 
 /// Returns damaged variants of a file, each with a label for assertion messages.
 fn damages(good: &[u8]) -> Vec<(String, Vec<u8>)> {

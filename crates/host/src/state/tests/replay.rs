@@ -2,9 +2,8 @@
 
 use super::{CaseCount, DiskModel, every_point, heard, lived, node, run, starts_above};
 use std::collections::BTreeSet;
-use systole_core::{
-    Cluster, Generation, Input, LinkName, Message, MessageBody, Moment, NodeIdentity, NodeState, Output, Sequence,
-};
+use systole_core::{Cluster, NodeIdentity};
+use systole_types::{Generation, Input, LinkName, Message, MessageBody, Moment, NodeState, Output, Sequence};
 
 /// Returns true if a node with this identity accepts beta's frame as new.
 fn takes(identity: &NodeIdentity, life: u64, number: u64) -> bool {

@@ -7,7 +7,7 @@ use crate::oracle::{Invariant, InvariantViolation};
 use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::script::LastingFault;
 use crate::world::SimWorld;
-use systole_core::{Failback, LinkName, NodeName};
+use systole_types::{Failback, LinkName, NodeName};
 
 /// Isolates and reverts the home node, while its peer takes the group over.
 fn revert_home_node(alike: bool) -> Result<SimWorld, InvariantViolation> {

@@ -4,9 +4,9 @@ use super::WitnessTraffic;
 use crate::clock::{MS, SECOND};
 use crate::world::SimWorld;
 use std::collections::BTreeMap;
-use systole_core::quorum::vote::{NodeIndex, StoreChallenge};
-use systole_core::replica::grant::{GrantTerm, WriteGrant};
-use systole_core::{
+use systole_types::grant::{GrantTerm, WriteGrant};
+use systole_types::vote::{NodeIndex, StoreChallenge};
+use systole_types::{
     ChallengeResult, ChallengeStep, EntryOrigin, GroupId, Input, NetworkResponse, NewStoreEntry, StoreFault, StoreHead,
 };
 

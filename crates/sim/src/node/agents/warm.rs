@@ -2,7 +2,7 @@
 
 use super::SimResource;
 use crate::node::jobs::end_stop;
-use systole_core::{GroupCondition, JobOutcome};
+use systole_types::{GroupCondition, JobOutcome};
 
 /// Removes the address, and leaves the warm service as it is.
 pub(crate) fn end_yield(resource: &mut SimResource) -> JobOutcome {

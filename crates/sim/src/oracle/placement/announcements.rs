@@ -4,8 +4,8 @@
 use crate::clock::SECOND;
 use crate::oracle::Invariant;
 use crate::world::SimWorld;
-use systole_core::api::output::GroupChange;
-use systole_core::{Beat, ClaimState, Event, Generation, GroupCause, StartCause};
+use systole_types::api::output::GroupChange;
+use systole_types::{Beat, ClaimState, Event, Generation, GroupCause, StartCause};
 
 /// The deadline for the announcement, counted from the peer's return.
 const ANNOUNCED_NS: u64 = SECOND;

@@ -6,7 +6,7 @@ use crate::network::NetworkConditions;
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{Event, Fitness, GroupCause, GroupId, StartCause, StopCause};
+use systole_types::{Event, Fitness, GroupCause, GroupId, StartCause, StopCause};
 
 impl SimWorld {
     /// Returns the link that carries a group's address.
@@ -95,7 +95,7 @@ impl SimWorld {
         let settings = &taker.settings.groups[group];
         let timeout = nanos(self.plan.timing().keepalive()) * 3 / 2;
         let hears = |to: usize, from: usize| self.oracle.last_heard(to, from).is_some_and(|at| self.now - at < timeout);
-        let claim = |beat: &std::sync::Arc<systole_core::Beat>| {
+        let claim = |beat: &std::sync::Arc<systole_types::Beat>| {
             let claim = beat.claims.iter().find(|claim| claim.group == settings.id);
             !beat.leaving && claim.is_some_and(|claim| claim.fitness == Fitness::Fit && !claim.state.is_held())
         };

@@ -4,7 +4,7 @@
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{ClaimState, Fitness, GroupId, StopCause};
+use systole_types::{ClaimState, Fitness, GroupId, StopCause};
 
 impl SimWorld {
     /// Checks the target of a handover. Not called after a split brain, whose loser must stop in any case.

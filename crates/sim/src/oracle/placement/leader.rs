@@ -5,7 +5,7 @@ use crate::clock::{MS, SECOND};
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::{GroupId, Input, LeaderState};
+use systole_types::{GroupId, Input, LeaderState};
 
 impl SimWorld {
     /// Records the leader checks among a core's inputs.

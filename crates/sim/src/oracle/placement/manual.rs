@@ -4,8 +4,8 @@
 use crate::oracle::commands::selects;
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
-use systole_core::api::output::GroupChange;
-use systole_core::{ClusterRequest, ClusterResponse, Event, GroupCause, RequestId, StartCause};
+use systole_types::api::output::GroupChange;
+use systole_types::{ClusterRequest, ClusterResponse, Event, GroupCause, RequestId, StartCause};
 
 /// The node to which an operator moved a group, and when the command succeeded.
 #[derive(Debug, Clone, Copy)]

@@ -4,7 +4,7 @@
 use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
-use systole_core::GroupId;
+use systole_types::GroupId;
 
 impl SimWorld {
     /// Records a reply from a ping node.

@@ -9,7 +9,7 @@ use crate::oracle::Invariant;
 use crate::run::nanos;
 use crate::world::SimWorld;
 use std::collections::BTreeSet;
-use systole_core::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
+use systole_types::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
 /// The longest retry delay after a failure.
 const PAUSE_NS: u64 = 10 * SECOND;

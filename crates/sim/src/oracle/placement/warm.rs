@@ -3,7 +3,7 @@
 
 use crate::oracle::Invariant;
 use crate::world::SimWorld;
-use systole_core::{Job, JobKind};
+use systole_types::{Job, JobKind};
 
 impl SimWorld {
     /// Do services of the group run on every node?

@@ -4,9 +4,9 @@
 use crate::oracle::{Invariant, InvariantViolation};
 use crate::world::SimWorld;
 use std::collections::BTreeMap;
-use systole_core::readiness::SafeguardHealth;
-use systole_core::readiness::service::{ProbeSeries, ProvenTargets, ServiceResponse, ServiceTarget};
-use systole_core::readiness::standby::{StandbyEvidence, StandbyFault};
+use systole_types::readiness::SafeguardHealth;
+use systole_types::readiness::service::{ProbeSeries, ProvenTargets, ServiceResponse, ServiceTarget};
+use systole_types::readiness::standby::{StandbyEvidence, StandbyFault};
 
 const PORT: ServiceTarget = ServiceTarget::Port(80);
 

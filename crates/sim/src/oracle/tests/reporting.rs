@@ -1,6 +1,6 @@
 //! Tests of the promises to operators: that a service is healthy (L14), and that it stays where they moved it (S10).
 use super::*;
-use systole_core::GroupCondition;
+use systole_types::GroupCondition;
 
 #[test]
 fn dead_service_reported_healthy_for_too_long_is_found() {

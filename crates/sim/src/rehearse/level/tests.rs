@@ -8,7 +8,7 @@ use super::*;
 use crate::script::{LastingFault, SimAction, TimedAction};
 use files::GeneratedFiles;
 use std::collections::BTreeSet;
-use systole_core::level::{LevelUpgrade, SafeguardEvidence, level};
+use systole_types::level::{LevelUpgrade, SafeguardEvidence, level};
 
 const SEEDS: usize = 20;
 /// The number of seeds if `EVERY_SEED` is set in the environment.

@@ -3,9 +3,9 @@
 
 use crate::generate::generate_script;
 use crate::run::play_recorded;
-use systole_core::api::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
-use systole_core::{Event, Output};
+use systole_core::record::{FORMAT, RecordedTurn, RecordingEntry, RecordingHeader, RecordingOrigin};
 use systole_recording::{ReplayError, ReplaySummary, replay, write};
+use systole_types::{Event, Output};
 
 /// Records a node of a seed, and returns one recording for each incarnation.
 fn recordings(seed: u64, node: usize) -> Vec<Vec<RecordingEntry>> {

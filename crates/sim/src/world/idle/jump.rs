@@ -5,7 +5,8 @@ use crate::node::SimNode;
 use crate::node::logic::NodeLogic;
 use crate::world::SimWorld;
 use std::sync::Arc;
-use systole_core::{Cluster, Input, Message, MessageBody, Output};
+use systole_core::Cluster;
+use systole_types::{Input, Message, MessageBody, Output};
 
 /// A renewed number above this is a moment. Counters and sequence numbers are below it.
 const MOMENT_MIN: u64 = 1 << 32;

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 use systole_config::{Configuration, Resource, ResourceKind, duration};
-use systole_core::status::{DetectionLimit, DetectionTime};
-use systole_core::{ClusterSettings, GroupSettings};
 use systole_drivers::network::{HandoverError, can_hand_over};
 use systole_hands::hooks::STATUS;
 use systole_hands::hooks::script::{self, ScriptVerdict};
 use systole_protocol::health::detection;
+use systole_types::status::{DetectionLimit, DetectionTime};
+use systole_types::{ClusterSettings, GroupSettings};
 
 /// Formats the summary as text.
 pub fn human(configuration: &Configuration, uname: &str) -> String {

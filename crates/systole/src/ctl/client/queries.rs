@@ -3,11 +3,11 @@
 use crate::ctl::status::StatusReport;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use systole_core::{ClusterRequest, ClusterResponse, NodeName};
 use systole_protocol::text::clean;
 use systole_protocol::{
     ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
 };
+use systole_types::{ClusterRequest, ClusterResponse, NodeName};
 
 /// A request to the daemon.
 pub trait ControlQuery {

@@ -10,7 +10,7 @@ use super::log_line;
 use crate::ctl::client::ClientError;
 use std::io::Write;
 use std::process::ExitCode;
-use systole_core::ClusterStatus;
+use systole_types::ClusterStatus;
 
 /// A negative answer, or no daemon.
 const NO: u8 = 1;

@@ -12,9 +12,9 @@ use crate::ctl::client::{ClientError, ControlClient, StatusQuery};
 use crate::ctl::directories;
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::ClusterStatus;
 use systole_host::paths::{Paths, RUN_DIR, STATE_DIR};
 use systole_protocol::health::FRESH_MS;
+use systole_types::ClusterStatus;
 
 /// Heartbeat's timeout for `cl_status` queries.
 const WITHIN: Duration = Duration::from_secs(5);

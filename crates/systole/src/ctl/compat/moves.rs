@@ -5,8 +5,8 @@ use crate::ctl::client::ControlClient;
 use crate::ctl::operate::switchover::outcome;
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{ClusterRequest, GroupSelection};
 use systole_protocol::text::clean;
+use systole_types::{ClusterRequest, GroupSelection};
 
 /// Longer than the three minutes after which the core reports a move as failed.
 const WITHIN: Duration = Duration::from_secs(200);

@@ -4,8 +4,8 @@
 
 use anyhow::{anyhow, bail};
 use std::process::ExitCode;
-use systole_core::NodeName;
 use systole_protocol::text::clean;
+use systole_types::NodeName;
 
 /// The steps that follow an edit of ha.cf.
 const THEN: &str = "on every node, run `systole check`, and restart the nodes one at a time";

@@ -106,7 +106,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use std::collections::BTreeMap;
-    use systole_core::NodeName;
+    use systole_types::NodeName;
 
     fn compared(beta: NodeConfigLines) -> ConfigComparison {
         let name = |name: &str| NodeName::new(name).unwrap();

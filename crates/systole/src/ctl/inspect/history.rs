@@ -12,12 +12,12 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::process::ExitCode;
-use systole_core::NodeName;
 use systole_host::paths::Paths;
 use systole_protocol::NodeHistory;
 use systole_protocol::exit;
 use systole_protocol::text::clean;
 use systole_protocol::time::LocalTimestamp;
+use systole_types::NodeName;
 
 /// Clock differences below this are not reported.
 const SAME_CLOCK_MS: u64 = 1000;

@@ -10,14 +10,14 @@ use crate::ctl::status::StatusReport;
 use clap::Args;
 use serde_json::{Value, json};
 use std::process::ExitCode;
-use systole_core::ClusterStatus;
-use systole_core::status::GroupStatus;
 use systole_host::paths::Paths;
 use systole_protocol::decision::{DecisionRecord, GroupDecisions, StageKind};
 use systole_protocol::exit;
 use systole_protocol::health::maintenance::maintenance_problem;
 use systole_protocol::text::clean;
 use systole_protocol::{Finding, resolve_group};
+use systole_types::ClusterStatus;
+use systole_types::status::GroupStatus;
 
 /// Arguments of `systole why`.
 #[derive(Debug, Clone, Args)]

@@ -10,12 +10,12 @@ use clap::Args;
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use steps::{DrillRun, DrillStep};
-use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, NodeName, NodeState};
 use systole_hands::control::drill::DrillJournal;
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 use systole_protocol::{FindingKind, resolve_group};
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, NodeName, NodeState};
 
 /// A group that moved within this time may be about to move again.
 const SETTLED_MS: u64 = 10_000;

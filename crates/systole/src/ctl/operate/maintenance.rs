@@ -6,12 +6,12 @@ use crate::ctl::output::fail;
 use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::time::Duration;
-use systole_core::{ClusterRequest, ClusterStatus};
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 use systole_protocol::health::maintenance::maintenance_problem;
 use systole_protocol::time::{clock, ms, span};
 use systole_sys::wait::wall_ms;
+use systole_types::{ClusterRequest, ClusterStatus};
 
 /// Leaves room for the two seconds that the peers have to confirm the request.
 const WITHIN: Duration = Duration::from_secs(10);
@@ -117,7 +117,7 @@ fn read_span(text: &str) -> anyhow::Result<Duration> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use systole_core::NodeName;
+    use systole_types::NodeName;
 
     #[test]
     fn times_are_read_as_they_are_meant() {
@@ -156,7 +156,7 @@ mod tests {
         status.groups[0].name = Some("web".into());
         assert!(describe(&status).contains("maintenance is off"));
         let beta = NodeName::new("beta").unwrap();
-        let maintenance = systole_core::status::MaintenanceStatus {
+        let maintenance = systole_types::status::MaintenanceStatus {
             left_ms: 5_400_000,
             groups: vec![status.groups[0].key.clone()],
             why: "new cable".into(),

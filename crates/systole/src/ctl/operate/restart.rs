@@ -11,14 +11,14 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 use systole_config::unknown_fence_nodes;
-use systole_core::status::NodeStatus;
-use systole_core::{ClaimState, ClusterRequest, ClusterStatus, NodeName};
 use systole_host::machine::manager::ServiceManager;
 use systole_host::machine::{host_facts, running};
 use systole_host::paths::Paths;
 use systole_host::state::accepted;
 use systole_protocol::exit;
 use systole_protocol::text::clean;
+use systole_types::status::NodeStatus;
+use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName};
 use systoled::witness::configs::PairConfigs;
 
 /// The key file, which a running daemon can reload without a restart.

@@ -6,12 +6,12 @@ use clap::{Args, ValueEnum};
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
-use systole_core::{ClaimState, ClusterRequest, ClusterStatus, GroupSelection, NodeName};
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 use systole_protocol::health;
 use systole_protocol::text::{clean, several};
 use systole_sys::wait::wall_ms;
+use systole_types::{ClaimState, ClusterRequest, ClusterStatus, GroupSelection, NodeName};
 
 /// After this delay, the command prints what it is waiting for.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(1);

@@ -6,13 +6,13 @@ use anyhow::{Context, bail};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use systole_config::{Configuration, HostFacts, level as text};
-use systole_core::level::{SafeguardEvidence, Safeguards, level};
-use systole_core::{LinkName, NodeName};
 use systole_host::machine::{host_facts, running};
 use systole_host::paths::Paths;
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::text::clean;
 use systole_sim::rehearse::{LevelProposal, RehearsedLevel};
+use systole_types::level::{SafeguardEvidence, Safeguards, level};
+use systole_types::{LinkName, NodeName};
 
 const NO_LINK: &str = "no link between the nodes can carry heartbeats";
 

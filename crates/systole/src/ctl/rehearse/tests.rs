@@ -8,9 +8,9 @@ use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use systole_core::status::{SilenceStatus, TimeoutReason};
 use systole_protocol::level::{LevelFaults, ProtectionLevel};
 use systole_protocol::samples;
+use systole_types::status::{SilenceStatus, TimeoutReason};
 use tempfile::TempDir;
 
 const MEDIA: &str = "bcast eth0\nserial /dev/ttyS0\n";
@@ -149,7 +149,7 @@ fn named_group_is_shown_by_its_name() {
     );
 }
 
-fn in_force(status: &systole_core::ClusterStatus, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
+fn in_force(status: &systole_types::ClusterStatus, fixed: &[std::net::IpAddr], paths: &Paths) -> ProtectionLevel {
     let faults = LevelFaults { fixed: fixed.to_vec(), ..LevelFaults::of(status, &Default::default(), &[]) };
     level::from_files(paths, &status.node, faults).unwrap()
 }
@@ -158,12 +158,12 @@ fn in_force(status: &systole_core::ClusterStatus, fixed: &[std::net::IpAddr], pa
 fn the_level_in_force_follows_the_links() {
     let root = directory("bcast eth0\nserial /dev/ttyS0\n", "alpha IPaddr2::192.168.1.236/24/eth0:0\n");
     let mut status = samples::status();
-    let found = |status: &systole_core::ClusterStatus| in_force(status, &[], &paths(root.path())).detail;
+    let found = |status: &systole_types::ClusterStatus| in_force(status, &[], &paths(root.path())).detail;
     let derived = found(&status).unwrap();
     assert_eq!((derived.level, &derived.now), (2, &None));
     assert!(derived.missing.contains("without a witness"), "{}", derived.missing);
     // A failed link counts as if it were not configured.
-    let serial = systole_core::LinkName("/dev/ttyS0".into());
+    let serial = systole_types::LinkName("/dev/ttyS0".into());
     for part in 0..2 {
         let mut lame = status.clone();
         if part == 0 {
@@ -267,7 +267,7 @@ fn check_advises_to_repair_a_link_rather_than_to_add_one() {
     let (sources, around) = host_facts::gather(&paths(root.path()));
     let (sources, around) = without_host_facts(sources, around);
     let reading = systole_config::read(&sources, &HostFacts { uname: "alpha".into(), ..around });
-    let down = [systole_core::LinkName("/dev/ttyS0".into())].into();
+    let down = [systole_types::LinkName("/dev/ttyS0".into())].into();
     let text = level::render_text(&reading.configuration.unwrap(), &down);
     assert!(text.starts_with("Protection level 0 of 4") && !text.contains("bcast"), "{text}");
     assert!(text.contains("/dev/ttyS0. Once that is fixed, the level is 2."), "{text}");

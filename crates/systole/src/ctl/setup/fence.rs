@@ -9,14 +9,14 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_config::{Configuration, Severity, find_node};
-use systole_core::NodeName;
-use systole_core::readiness::FenceTestResult;
 use systole_drivers::fence::driver::{FOREIGN, FenceDriver, POWER_CYCLE_DELAY, PowerState};
 use systole_host::config_files::{self, LoadOutcome};
 use systole_host::paths::Paths;
 use systole_host::state::fences;
 use systole_protocol::exit;
 use systole_protocol::time::{ms, span};
+use systole_types::NodeName;
+use systole_types::readiness::FenceTestResult;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 

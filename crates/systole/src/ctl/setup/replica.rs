@@ -11,7 +11,6 @@ use sha2::{Digest, Sha256};
 use std::process::ExitCode;
 use std::time::Duration;
 use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
-use systole_core::{ClusterRequest, NodeName};
 use systole_drivers::agent::process::ProcessLock;
 use systole_drivers::agent::trusted;
 use systole_drivers::replica::verbs::ReplicaScript;
@@ -19,6 +18,7 @@ use systole_host::machine::{host_facts, scripts};
 use systole_host::paths::Paths;
 use systole_protocol::exit;
 use systole_protocol::text::clean;
+use systole_types::{ClusterRequest, NodeName};
 
 /// DRBD's handler exit statuses for "peer is outdated" and "peer was fenced". Status 5, "peer is unreachable", is never
 /// returned, because it would let both sides of a partition write.

@@ -7,14 +7,14 @@ use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, paint, plain, table
 use crate::ctl::terminal;
 use std::fmt::Write as _;
 use systole_config::KeySummary;
-use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
-use systole_core::status::{HostProbeStatus, NodeStatus, PeerProblem, PingStatus, TimeoutReason, VoterStatus};
-use systole_core::{ClusterStatus, HostProbeProtocol, NodeState, PowerSignal};
 use systole_protocol::exit;
 use systole_protocol::health::{FRESH_MS, StatusProblem, headline, quorum, safeguards, worst};
 use systole_protocol::text::clean;
 use systole_protocol::time::span;
 use systole_sys::wait::wall_ms;
+use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_types::status::{HostProbeStatus, NodeStatus, PeerProblem, PingStatus, TimeoutReason, VoterStatus};
+use systole_types::{ClusterStatus, HostProbeProtocol, NodeState, PowerSignal};
 
 /// Display options.
 #[derive(Debug, Clone, Copy)]
@@ -246,7 +246,7 @@ fn exact(ms: u64) -> String {
 }
 
 fn links(node: &NodeStatus) -> Vec<Vec<TableCell>> {
-    let row = |link: &systole_core::status::LinkStatus| {
+    let row = |link: &systole_types::status::LinkStatus| {
         let state = if link.up { plain("up", GREEN) } else { plain("down", RED) };
         let age = link
             .last_beat_ms

@@ -3,10 +3,6 @@
 use super::table::{BOLD, DIM, GREEN, RED, TableCell, YELLOW, aligned, paint, plain};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use systole_core::replica::data::DetailKind;
-use systole_core::replica::grant::GrantArbiter;
-use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 use systole_protocol::Finding;
 use systole_protocol::health::availability::runs_beyond_reach;
 use systole_protocol::health::detection;
@@ -14,6 +10,10 @@ use systole_protocol::health::safeguards::is_unready_standby;
 use systole_protocol::health::{joined, replica_state, since};
 use systole_protocol::text::clean;
 use systole_protocol::time::span;
+use systole_types::grant::GrantArbiter;
+use systole_types::replication::DetailKind;
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, ClusterStatus, Fitness, LeaderState, NodeName, UnknownLocation, WarmState};
 
 /// Up to this many groups have a row each.
 const FEW: usize = 6;

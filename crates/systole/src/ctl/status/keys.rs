@@ -1,7 +1,7 @@
 //! Describes each node's progress in a key rotation, as reported in its heartbeats.
 
-use systole_core::ClusterStatus;
-use systole_core::status::{KeyId, KeyUse, NodeStatus};
+use systole_types::ClusterStatus;
+use systole_types::status::{KeyId, KeyUse, NodeStatus};
 
 /// A node's step in a key rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

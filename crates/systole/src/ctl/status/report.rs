@@ -3,7 +3,6 @@
 use serde::Serialize;
 use std::collections::BTreeMap;
 use systole_config::KeySummary;
-use systole_core::{ClusterResponse, ClusterStatus};
 use systole_protocol::decision::GroupDecisions;
 use systole_protocol::health;
 use systole_protocol::health::findings::all_problems;
@@ -14,6 +13,7 @@ use systole_protocol::{
     AddressConflict, ControlReply, ControlResponse, FenceDeviceStatus, Finding, LostRoute, NodeFindings,
     ProtectionLevel, ServiceFinding, ServiceState,
 };
+use systole_types::{ClusterResponse, ClusterStatus};
 
 /// The status of the heart process, together with the data that the hands process adds.
 #[derive(Debug, Clone)]

@@ -5,13 +5,13 @@ use super::groups::groups;
 use super::report::StatusReport;
 use super::table::{BOLD, GREEN, YELLOW, paint};
 use std::collections::BTreeMap;
-use systole_core::status::{GroupStatus, NodeStatus};
-use systole_core::{ClaimState, NodeState};
 use systole_protocol::ProtectionLevel;
 use systole_protocol::health::failover::{FailoverReadiness, readiness};
 use systole_protocol::health::{joined, quorum, since, worst};
 use systole_protocol::text::clean;
 use systole_sys::wait::wall_ms;
+use systole_types::status::{GroupStatus, NodeStatus};
+use systole_types::{ClaimState, NodeState};
 
 /// With more groups than this, all groups of a node share one line.
 const MAX_GROUP_LINES: usize = 4;

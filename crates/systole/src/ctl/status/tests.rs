@@ -8,18 +8,18 @@ use super::detailed::StatusStyle;
 use super::{StatusArgs, StatusReport, for_people};
 use serde_json::json;
 use systole_config::{AuthMethod, KeyName, KeySummary};
-use systole_core::status::{
-    FollowStatus, HostProbeStatus, MaintenanceStatus, PeerProblem, PingStatus, SilenceStatus, TimeoutReason,
-    UptimePeriod,
-};
-use systole_core::{
-    ClaimState, ClusterResponse, ClusterStatus, Fitness, HostProbeProtocol, LeaderState, LinkName, NodeName, NodeState,
-    UnknownLocation, WarmState, WarmStatus,
-};
 use systole_protocol::health::{StatusProblem, problems, worst};
 use systole_protocol::level::LevelDetail;
 use systole_protocol::samples::{status, status_with_ping};
 use systole_protocol::{ControlReply, ControlResponse, FindingDetail, ServiceFinding, ServiceState};
+use systole_types::status::{
+    FollowStatus, HostProbeStatus, MaintenanceStatus, PeerProblem, PingStatus, SilenceStatus, TimeoutReason,
+    UptimePeriod,
+};
+use systole_types::{
+    ClaimState, ClusterResponse, ClusterStatus, Fitness, HostProbeProtocol, LeaderState, LinkName, NodeName, NodeState,
+    UnknownLocation, WarmState, WarmStatus,
+};
 
 fn seen(status: &ClusterStatus, age_ms: u64) -> StatusReport {
     let reply = ControlReply { age_ms, answer: ClusterResponse::Status(Box::new(status.clone())) };

@@ -3,11 +3,11 @@
 use crate::ctl::status::StatusReport;
 use std::fmt::{Display, Write as _};
 use std::time::{SystemTime, UNIX_EPOCH};
-use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, ClusterStatus, NodeState, QuorumRule};
 use systole_protocol::health::availability::{GroupAvailability, availability};
 use systole_protocol::health::worst;
 use systole_protocol::{AddressConflict, GroupCounters};
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, ClusterStatus, NodeState, QuorumRule};
 
 /// The content type of the Prometheus text format.
 pub const TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -3,8 +3,8 @@
 use crate::ctl::status::StatusReport;
 use serde::Serialize;
 use std::net::SocketAddr;
-use systole_core::NodeState;
 use systole_host::links::resolve::addresses;
+use systole_types::NodeState;
 
 /// A link to the status page of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -11,8 +11,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use systole_core::ClaimState;
 use systole_protocol::resolve_group;
+use systole_types::ClaimState;
 use tokio::sync::mpsc;
 
 /// The keep-alive interval of event streams, because proxies close idle connections.
@@ -118,7 +118,7 @@ fn owner(seen: &StatusReport, query: &str) -> (StatusCode, String) {
     let named = query.split('&').find_map(|pair| pair.strip_prefix("group=")).map(unescaped);
     let wanted = named.map(|word| resolve_group(&word, &keys, &seen.group_aliases));
     let mut groups = seen.status.groups.iter().filter(|group| wanted.as_ref().is_none_or(|name| *name == group.key));
-    let runs = |group: &systole_core::status::GroupStatus| group.here == ClaimState::Running;
+    let runs = |group: &systole_types::status::GroupStatus| group.here == ClaimState::Running;
     let node = &seen.status.node;
     match &wanted {
         Some(name) if groups.clone().next().is_none() => {

@@ -5,9 +5,9 @@ use crate::ctl::status::StatusReport;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
-use systole_core::GroupId;
 use systole_host::paths::Paths;
 use systole_protocol::decision::{DecisionRecord, GroupDecisions};
+use systole_types::GroupId;
 
 /// The timeout for the daemon. It is longer in unit tests, whose mock daemon may be starved of CPU time.
 const WITHIN: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 1 });

@@ -10,14 +10,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixListener;
 use std::sync::{Arc, Mutex};
-use systole_core::status::MaintenanceStatus;
-use systole_core::{ClaimState, ClusterResponse, ClusterStatus, NodeName};
 use systole_host::paths::Paths;
 use systole_protocol::decision::{DecisionKind, DecisionRecord, GroupDecisions};
 use systole_protocol::samples;
 use systole_protocol::{
     ControlReply, ControlResponse, GroupCounters, NodeFindings, ProtectionLevel, ServiceFinding, ServiceState,
 };
+use systole_types::status::MaintenanceStatus;
+use systole_types::{ClaimState, ClusterResponse, ClusterStatus, NodeName};
 
 const KEY: &str = "IPaddr2::192.168.1.236/24/eth0:0";
 const LOCAL: AccessPolicy = AccessPolicy::Local(Vec::new());

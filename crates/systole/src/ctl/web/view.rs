@@ -6,9 +6,6 @@ use crate::ctl::status::StatusReport;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use systole_core::readiness::{SafeguardCheck, SafeguardHealth};
-use systole_core::status::{GroupStatus, LinkStatus, NodeStatus, PeerProblem, QuorumStatus};
-use systole_core::{ClusterStatus, NodeState, QuorumRule};
 use systole_protocol::decision::DecisionOutcome;
 use systole_protocol::exit;
 use systole_protocol::health::availability::{GroupAvailability, availability, why_down};
@@ -16,6 +13,9 @@ use systole_protocol::health::{self, StatusProblem, joined, quorum, safeguards, 
 use systole_protocol::text::{clean, several};
 use systole_protocol::time::{LocalTimestamp, span};
 use systole_sys::wait::wall_ms;
+use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
+use systole_types::status::{GroupStatus, LinkStatus, NodeStatus, PeerProblem, QuorumStatus};
+use systole_types::{ClusterStatus, NodeState, QuorumRule};
 
 /// The severity that selects a colour, ordered worst first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -3,7 +3,7 @@
 use crate::hostile::frames::{frame, sha1};
 use crate::pair::{HARESOURCES, TestNode, TestPair, pair, write};
 use std::time::Instant;
-use systole_core::{Generation, Message, MessageBody, NodeName, NodeState, Sequence, Uuid};
+use systole_types::{Generation, Message, MessageBody, NodeName, NodeState, Sequence, Uuid};
 use systole_wire::encode_net;
 
 const NONE: [u32; 0] = [];

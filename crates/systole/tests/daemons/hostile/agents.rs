@@ -2,9 +2,9 @@
 
 use super::frames::{beat_of, next, sha1, signed};
 use crate::pair::{TestPair, pair, write};
-use systole_core::message::LegacyGroupSet;
-use systole_core::{Message, MessageBody};
 use systole_lab::RogueHost;
+use systole_types::message::LegacyGroupSet;
+use systole_types::{Message, MessageBody};
 
 /// Arguments that a shell would expand or execute.
 const ARGUMENTS: [&str; 7] = ["$(touch${IFS}/var/owned)", "*", ";id", "`id`", "a'b\"c", "~root", "$HOME&&x|y>z"];

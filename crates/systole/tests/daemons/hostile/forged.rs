@@ -6,9 +6,9 @@ use super::quiet_period::QuietPeriod;
 use crate::commands::terminal::says;
 use crate::pair::{HARESOURCES, MEDIA, TestPair, pair, write};
 use std::time::Instant;
-use systole_core::message::LegacyGroupSet;
-use systole_core::{Generation, Message, MessageBody};
 use systole_lab::RogueHost;
+use systole_types::message::LegacyGroupSet;
+use systole_types::{Generation, Message, MessageBody};
 use systole_wire::KeyRing;
 
 /// Waits until both nodes have sent heartbeats for longer than deadtime.

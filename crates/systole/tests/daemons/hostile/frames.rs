@@ -2,8 +2,8 @@
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
-use systole_core::{Message, MessageBody, NodeName, Sequence};
 use systole_lab::RogueHost;
+use systole_types::{Message, MessageBody, NodeName, Sequence};
 use systole_wire::{DigestMethod, FieldValue, Frame, KeyRing, MessageStamp, decode_datagram, encode_net, message};
 
 pub const SECRET: &str = "a-secret-of-the-test";

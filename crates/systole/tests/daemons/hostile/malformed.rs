@@ -4,8 +4,8 @@ use super::frames::{address, beat_of, beats_since, crc, damaged, frame, net, nex
 use super::quiet_period::QuietPeriod;
 use crate::pair::{HARESOURCES, MEDIA, TestPair, pair_over};
 use std::time::{Duration, Instant};
-use systole_core::{Generation, Message, MessageBody, NodeName, Sequence};
 use systole_lab::{RogueHost, TestPermit};
+use systole_types::{Generation, Message, MessageBody, NodeName, Sequence};
 use systole_wire::encode_text;
 
 /// Starts a pair with a crc key, which anyone can forge, and an attacker's machine.

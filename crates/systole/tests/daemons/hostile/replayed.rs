@@ -5,8 +5,8 @@ use super::quiet_period::QuietPeriod;
 use crate::pair::{HARESOURCES, TestPair, pair};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use systole_core::{Generation, MessageBody};
 use systole_lab::{CapturedDatagram, RogueHost};
+use systole_types::{Generation, MessageBody};
 
 /// Cuts the power of beta and erases its record of the peer's sequence numbers.
 pub fn cut_and_forget(pair: &mut TestPair) {

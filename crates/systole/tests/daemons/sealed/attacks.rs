@@ -6,8 +6,8 @@ use crate::hostile::quiet_period::QuietPeriod;
 use crate::hostile::replayed::{cut_and_forget, while_replaying};
 use crate::pair::{HARESOURCES, pair, write};
 use std::time::{Duration, Instant};
-use systole_core::{Message, MessageBody};
 use systole_lab::RogueHost;
+use systole_types::{Message, MessageBody};
 use systole_wire::{DigestMethod, KeyRing, MessageStamp, WireSession};
 
 fn key(secret: &str) -> KeyRing {

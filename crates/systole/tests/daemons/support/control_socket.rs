@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
-use systole_core::ClusterRequest;
 use systole_lab::LabNode;
+use systole_types::ClusterRequest;
 
 /// The timeout for a response.
 const WITHIN: Duration = Duration::from_secs(5);

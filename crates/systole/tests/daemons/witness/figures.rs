@@ -6,8 +6,9 @@ use std::net::UdpSocket;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use systole_core::{Generation, Message, NodeName, Sequence, WitnessVoter};
+use systole_core::WitnessVoter;
 use systole_lab::TestPermit;
+use systole_types::{Generation, Message, NodeName, Sequence};
 use systole_wire::{DigestMethod, KeyRing, MessageStamp, WireSession};
 
 const TUTORIAL: &str = "keepalive 2\ndeadtime 10\ninitdead 20\n";

@@ -4,8 +4,8 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
-use systole_core::message::LegacyGroupSet;
-use systole_core::{
+use systole_types::message::LegacyGroupSet;
+use systole_types::{
     Beat, Claim, ClaimState, Fitness, Generation, GroupId, MaintenanceRecord, Message, MessageBody, NeighbourReport,
     NeighbourResult, NodeName, NodeState, PeerAck, RestartWait, Sequence, Uuid,
 };

@@ -1,8 +1,8 @@
 //! Tests of the ARP probes that precede a failover. They must not delay it when the peer is really dead.
 
-use crate::api::output::GroupChange;
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
-use crate::{ArpProbeMode, ArpProbeResult, ClusterRequest, Event, GroupSelection};
+use systole_types::api::output::GroupChange;
+use systole_types::{ArpProbeMode, ArpProbeResult, ClusterRequest, Event, GroupSelection};
 
 fn world(probe: ArpProbeMode) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);

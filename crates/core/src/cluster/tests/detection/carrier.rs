@@ -1,7 +1,7 @@
 //! Tests of carrier loss and of changing interfaces.
 
 use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
-use crate::{AddressPlacement, Event, GroupId, Input};
+use systole_types::{AddressPlacement, Event, GroupId, Input};
 
 #[test]
 fn interfaces_that_nothing_needs_are_not_remembered() {

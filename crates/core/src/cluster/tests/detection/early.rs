@@ -1,12 +1,12 @@
 //! Tests of failure detection before deadtime, and of liveness requests to a late peer.
 
 use crate::cluster::tests::world::{TestCluster, name, secs};
-use crate::status::TimeoutReason;
-use crate::{
+use std::time::Duration;
+use systole_types::status::TimeoutReason;
+use systole_types::{
     ArpProbeMode, ArpProbeResult, ClusterRequest, ClusterResponse, Event, Failback, FastDead, Input, ObservedGaps,
     Timing,
 };
-use std::time::Duration;
 
 const DAY: u64 = 24 * 3600;
 

@@ -1,7 +1,7 @@
 //! Tests of neighbour probes, for a switch port that drops all traffic but keeps its carrier.
 
 use crate::cluster::tests::world::{LINKS, TestCluster, name, secs};
-use crate::{ArpProbeMode, Event, GroupCause, StopCause};
+use systole_types::{ArpProbeMode, Event, GroupCause, StopCause};
 
 fn world(outside: bool) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);

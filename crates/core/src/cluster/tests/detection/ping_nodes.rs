@@ -1,8 +1,8 @@
 //! Tests of ping nodes: only a lasting difference moves a group, and the group does not flap.
 
 use crate::cluster::tests::world::{TestCluster, millis, name, ping, secs};
-use crate::{Event, Failback, GroupCause, Input, StopCause, Timing};
 use std::time::Duration;
+use systole_types::{Event, Failback, GroupCause, Input, StopCause, Timing};
 
 fn world(failback: Failback, pings: u8) -> TestCluster {
     let timing = Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap();

@@ -1,13 +1,13 @@
 //! Tests of power failures that a cable signals, and of faults that look like one.
 
-use crate::api::output::GroupChange;
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use crate::status::TimeoutReason;
-use crate::{
+use std::time::Duration;
+use systole_types::api::output::GroupChange;
+use systole_types::status::TimeoutReason;
+use systole_types::{
     ArpProbeMode, ClaimState, ClusterRequest, ClusterResponse, Event, Failback, FastDead, HostCheckResult, Input,
     LinkName, PowerSignal, Timing,
 };
-use std::time::Duration;
 
 /// Returns the tutorial's pair: a switch, a null-modem cable and a deadtime of 10 s.
 fn world() -> TestCluster {

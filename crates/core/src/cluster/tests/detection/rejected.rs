@@ -1,8 +1,8 @@
 //! Tests of a peer whose frames are rejected, or that does not receive ours. It is reported, and presumed to be alive.
 
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use crate::status::{NodeStatus, PeerProblem};
-use crate::{ArpProbeMode, Event, Input, LinkName, RejectReason};
+use systole_types::status::{NodeStatus, PeerProblem};
+use systole_types::{ArpProbeMode, Event, Input, LinkName, RejectReason};
 
 fn world(probe: ArpProbeMode) -> TestCluster {
     let mut world = TestCluster::new(&["a", "b"]);

@@ -2,11 +2,11 @@
 //! enough by itself.
 
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use crate::status::{NodeStatus, PeerProblem, TimeoutReason};
-use crate::{
+use std::time::Duration;
+use systole_types::status::{NodeStatus, PeerProblem, TimeoutReason};
+use systole_types::{
     ArpProbeMode, ArpProbeResult, Event, Failback, FastDead, HostCheckResult, Input, LinkName, ObservedGaps, Timing,
 };
-use std::time::Duration;
 
 /// Returns a pair with the tutorial's timers and no gap statistics, so that only a definite sign can shorten the
 /// timeout.

@@ -1,7 +1,7 @@
 //! Tests of moves to and from a legacy peer, caused by an operator, a carrier loss or a failed start.
 
 use super::*;
-use crate::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
+use systole_types::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
 
 fn asked(b: &mut LegacyFixture, ask: ClusterRequest) {
     b.input(Input::Requested { id: RequestId(7), ask });
@@ -94,7 +94,7 @@ fn what_could_not_be_stopped_here_keeps_nothing_else_from_coming() {
     b.meets();
     b.peer_sends(report(LegacyGroupSet::All, true));
     b.input(Input::HandsDown);
-    let found = [(THEIRS, crate::GroupCondition::Partial), (MINE, crate::GroupCondition::Stopped)];
+    let found = [(THEIRS, systole_types::GroupCondition::Partial), (MINE, systole_types::GroupCondition::Stopped)];
     b.input(Input::HandsUp { found: found.map(|(key, found)| (GroupId::of_key(key), found)).into() });
     let job = b.jobs.remove(0);
     let outcome = JobOutcome::Stuck { why: "umount: busy".into() };
@@ -107,7 +107,7 @@ fn what_could_not_be_stopped_here_keeps_nothing_else_from_coming() {
 fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_on() {
     let mut b = settled(Failback::On);
     b.dies();
-    let other = crate::GroupSettings {
+    let other = systole_types::GroupSettings {
         id: GroupId::of_key("a-other"),
         key: "a-other".into(),
         ..b.core.groups[0].settings.clone()
@@ -115,9 +115,9 @@ fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_
     b.core.groups.push(crate::group::ManagedGroup::new(other, None, b.core.clock.now));
     b.input(Input::HandsDown);
     let found = [
-        (THEIRS, crate::GroupCondition::Running),
-        (MINE, crate::GroupCondition::Running),
-        ("a-other", crate::GroupCondition::Stopped),
+        (THEIRS, systole_types::GroupCondition::Running),
+        (MINE, systole_types::GroupCondition::Running),
+        ("a-other", systole_types::GroupCondition::Stopped),
     ];
     b.input(Input::HandsUp { found: found.map(|(key, found)| (GroupId::of_key(key), found)).into() });
     b.work();
@@ -245,7 +245,7 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
 
 #[test]
 fn legacy_on_one_side_alone_is_told_once_and_nothing_is_given_for_it() {
-    let told = |b: &LegacyFixture| b.count_events(|e| matches!(e, crate::Event::ConfigurationDiffers { .. }));
+    let told = |b: &LegacyFixture| b.count_events(|e| matches!(e, systole_types::Event::ConfigurationDiffers { .. }));
     let mut b = settled(Failback::On);
     for _ in 0..3 {
         b.peer_sends(MessageBody::IpRequest { key: MINE.into() });

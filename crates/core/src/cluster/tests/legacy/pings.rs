@@ -1,7 +1,7 @@
 //! Tests of the ipfail protocol with a legacy peer: the node that reaches fewer ping nodes releases its groups.
 
 use super::*;
-use crate::Event;
+use systole_types::Event;
 
 fn watching() -> LegacyFixture {
     let mut b = pair_with(Failback::On, vec![name("gw"), name("router")]);

@@ -1,7 +1,7 @@
 //! Tests of active nodes that crash and return before they are declared dead.
 
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
-use crate::{ClaimState, Event};
+use systole_types::{ClaimState, Event};
 
 /// Powers the node off for five seconds.
 fn crash(world: &mut TestCluster, node: &str) {

@@ -1,9 +1,9 @@
 //! Tests in which the daemon is killed and restarts before its addresses expire. It keeps the group unless a peer has
 //! taken over.
 
-use crate::api::output::GroupChange;
 use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
-use crate::{ArpProbeMode, ArpProbeResult, Event, GroupCondition, GroupId, Input};
+use systole_types::api::output::GroupChange;
+use systole_types::{ArpProbeMode, ArpProbeResult, Event, GroupCondition, GroupId, Input};
 
 /// Returns a settled pair in which a runs the group.
 fn world(probe: ArpProbeMode) -> TestCluster {

@@ -1,11 +1,11 @@
 //! Tests of a planned daemon restart: the peers wait, and take over only if the daemon does not come back in time.
 
 use crate::cluster::tests::world::{KEY, TestCluster, millis, name, secs};
-use crate::{
+use std::sync::Arc;
+use systole_types::{
     ArpProbeMode, ClusterRequest, ClusterResponse, Event, GroupId, Input, LinkName, Message, MessageBody, RequestId,
     Sequence,
 };
-use std::sync::Arc;
 
 /// Returns a pair without ARP probes, so that only the restart announcement keeps b from taking over.
 fn world() -> TestCluster {

@@ -2,7 +2,7 @@
 
 use crate::cluster::tests::overtaken::forged;
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use crate::{ClaimState, ClusterRequest, Event, Input};
+use systole_types::{ClaimState, ClusterRequest, Event, Input};
 
 /// The shutdown notice arrives over the LAN, before the final heartbeat on the slower serial link. That must not cost a
 /// deadtime.
@@ -35,15 +35,29 @@ fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
     let mut says = |epoch| {
         beat.claims[0].epoch = epoch;
         let beat = Some(std::sync::Arc::new(beat.clone()));
-        crate::MessageBody::Status { state: crate::NodeState::Active, deadtime_ms: None, flow_control: true, beat }
+        systole_types::MessageBody::Status {
+            state: systole_types::NodeState::Active,
+            deadtime_ms: None,
+            flow_control: true,
+            beat,
+        }
     };
     let last = says(1);
     let later = says(9);
-    for (ahead, body) in [(5, crate::MessageBody::ShutDone), (2, crate::MessageBody::ShutDone), (3, last), (4, later)] {
-        let sequence = Some(crate::Sequence(number + ahead));
-        let message =
-            crate::Message { from: from.clone(), uuid: None, to: None, to_uuid: None, generation, sequence, body };
-        world.input("b", Input::Received { link: crate::LinkName(LINKS[0].into()), message });
+    for (ahead, body) in
+        [(5, systole_types::MessageBody::ShutDone), (2, systole_types::MessageBody::ShutDone), (3, last), (4, later)]
+    {
+        let sequence = Some(systole_types::Sequence(number + ahead));
+        let message = systole_types::Message {
+            from: from.clone(),
+            uuid: None,
+            to: None,
+            to_uuid: None,
+            generation,
+            sequence,
+            body,
+        };
+        world.input("b", Input::Received { link: systole_types::LinkName(LINKS[0].into()), message });
     }
     assert_eq!(world.count_events("b", |e| matches!(e, Event::PeerLeft { .. })), 1);
     assert_eq!(world.core("b").groups[0].epochs.heard, 9, "the last one came too late");
@@ -56,10 +70,10 @@ fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
     let a = world.core("a");
     let from = a.settings.me.clone();
     let generation = Some(a.incarnation.identity.generation);
-    let sequence = Some(crate::Sequence(a.sender.last_sequence.0 + 1));
-    let body = crate::MessageBody::ShutDone;
-    let message = crate::Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body };
-    world.input("b", Input::Received { link: crate::LinkName(LINKS[0].into()), message });
+    let sequence = Some(systole_types::Sequence(a.sender.last_sequence.0 + 1));
+    let body = systole_types::MessageBody::ShutDone;
+    let message = systole_types::Message { from, uuid: None, to: None, to_uuid: None, generation, sequence, body };
+    world.input("b", Input::Received { link: systole_types::LinkName(LINKS[0].into()), message });
     world.run(secs(60));
     assert!(world.serves("a"));
     assert_eq!(world.count_events("b", |e| matches!(e, Event::PeerLeft { .. })), 0);
@@ -73,7 +87,8 @@ fn isolated_node_does_not_trust_an_old_shutdown_notice() {
     world.until(secs(1), "b serves", |w| w.serves("b"));
     world.run(secs(30));
     world.partition("a", "b", true);
-    let serial = |open| Input::LinkChanged { link: crate::LinkName(LINKS[1].into()), open, why: "pulled".into() };
+    let serial =
+        |open| Input::LinkChanged { link: systole_types::LinkName(LINKS[1].into()), open, why: "pulled".into() };
     world.input("b", serial(false));
     world.input("b", Input::CarrierChanged { interface: "eth0".into(), carrier: false });
     world.boot("a");
@@ -104,20 +119,21 @@ fn addresses_are_announced_when_a_stalled_peer_resumes_and_shuts_down() {
     let mut beat = peer.incarnation.beat.as_deref().unwrap().clone();
     beat.leaving = true;
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Stopping);
-    let status = |beat: &crate::Beat| crate::MessageBody::Status {
-        state: crate::NodeState::Active,
+    let status = |beat: &systole_types::Beat| systole_types::MessageBody::Status {
+        state: systole_types::NodeState::Active,
         deadtime_ms: None,
         flow_control: true,
         beat: Some(std::sync::Arc::new(beat.clone())),
     };
     let first = status(&beat);
     beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Idle);
-    beat.acks = vec![crate::PeerAck { node: name("b"), generation: b.generation(), sequence: b.sender.last_sequence }];
-    for (ahead, body) in [(1, first), (3, crate::MessageBody::ShutDone), (2, status(&beat))] {
-        let sequence = Some(crate::Sequence(number + ahead));
+    beat.acks =
+        vec![systole_types::PeerAck { node: name("b"), generation: b.generation(), sequence: b.sender.last_sequence }];
+    for (ahead, body) in [(1, first), (3, systole_types::MessageBody::ShutDone), (2, status(&beat))] {
+        let sequence = Some(systole_types::Sequence(number + ahead));
         let message =
-            crate::Message { from: name("a"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
-        let late = Input::Received { link: crate::LinkName(LINKS[0].into()), message };
+            systole_types::Message { from: name("a"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
+        let late = Input::Received { link: systole_types::LinkName(LINKS[0].into()), message };
         world.input("b", late);
     }
     world.run(secs(5));
@@ -155,7 +171,7 @@ fn addresses_are_announced_when_a_stalled_peer_releases_during_our_start() {
     world.until(secs(15), "b starts", |w| w.here("b") == ClaimState::Starting);
     for (number, state) in [(1, ClaimState::Running), (2, ClaimState::Idle)] {
         let awake = forged(&world, "b", "a", number, Some((state, 1)));
-        world.input("b", Input::Received { link: crate::LinkName(LINKS[0].into()), message: awake });
+        world.input("b", Input::Received { link: systole_types::LinkName(LINKS[0].into()), message: awake });
     }
     assert_eq!((world.here("b"), world.announced), (ClaimState::Starting, 0));
     world.until(millis(25), "b announces it", |w| w.announced == 1);

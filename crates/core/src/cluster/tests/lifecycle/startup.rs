@@ -1,7 +1,7 @@
 //! Tests of node starts: together, alone, repeated, and with lost state.
 
 use crate::cluster::tests::world::{LINKS, TestCluster, millis, name, secs};
-use crate::{ClaimState, Event, Input, LinkName, Message, MessageBody, NodeState, Sequence};
+use systole_types::{ClaimState, Event, Input, LinkName, Message, MessageBody, NodeState, Sequence};
 
 #[test]
 fn a_home_that_crashes_when_its_group_is_due_waits_as_long_again() {
@@ -95,8 +95,8 @@ fn raised_generation_is_sent_to_each_new_hands_process() {
     });
     // The hands process dies before it has persisted the generation.
     world.node("b").remembered = 0;
-    world.input("b", crate::Input::HandsDown);
-    world.input("b", crate::Input::HandsUp { found: vec![] });
+    world.input("b", systole_types::Input::HandsDown);
+    world.input("b", systole_types::Input::HandsUp { found: vec![] });
     assert!(world.nodes[&name("b")].remembered > 101);
 }
 
@@ -168,13 +168,16 @@ fn old_acknowledgement_allows_no_start() {
     for (number, then) in [(1, ClaimState::Want), (2, ClaimState::Starting)] {
         let heard = if number == 1 { early } else { said(&world) };
         let a = world.core("a");
-        let hears =
-            vec![crate::PeerAck { node: name("a"), generation: a.incarnation.identity.generation, sequence: heard }];
-        let mut beat = crate::Beat { acks: hears, ..a.beat() };
+        let hears = vec![systole_types::PeerAck {
+            node: name("a"),
+            generation: a.incarnation.identity.generation,
+            sequence: heard,
+        }];
+        let mut beat = systole_types::Beat { acks: hears, ..a.beat() };
         beat.claims.iter_mut().for_each(|claim| claim.state = ClaimState::Idle);
         let beat = Some(std::sync::Arc::new(beat));
         let body = MessageBody::Status { state: NodeState::Active, deadtime_ms: None, flow_control: true, beat };
-        let generation = Some(crate::Generation(7));
+        let generation = Some(systole_types::Generation(7));
         let sequence = Some(Sequence(number));
         let message = Message { from: name("b"), uuid: None, to: None, to_uuid: None, generation, sequence, body };
         world.input("a", Input::Received { link: LinkName(LINKS[0].into()), message });

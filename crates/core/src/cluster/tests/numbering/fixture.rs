@@ -2,11 +2,11 @@
 
 use crate::cluster::tests::world::{name, secs};
 use crate::cluster::{Cluster, NodeIdentity};
-use crate::{
+use std::time::Duration;
+use systole_types::{
     ClusterResponse, ClusterSettings, Event, Failback, Generation, GroupCondition, Input, Job, LinkName, Message,
     MessageBody, Moment, NodeState, Output, Sequence, Timing, Uuid,
 };
-use std::time::Duration;
 
 pub const LINKS: [&str; 2] = ["eth0", "/dev/ttyS0"];
 pub const OURS: Uuid = Uuid([0xb0; 16]);

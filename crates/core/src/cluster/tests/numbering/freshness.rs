@@ -4,7 +4,7 @@ use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
 use crate::node::NodeIdentity;
 use crate::node::before_first;
-use crate::{Event, Generation, Input, LinkName, Message, MessageBody, NodeState, Sequence, Uuid};
+use systole_types::{Event, Generation, Input, LinkName, Message, MessageBody, NodeState, Sequence, Uuid};
 
 fn known(life: u64, number: u64) -> LegacyFixture {
     let known = vec![(name("stranger"), Generation(7), Sequence(7)), (name("a"), Generation(life), Sequence(number))];
@@ -107,7 +107,7 @@ fn a_clean_end_keeps_how_far_everybody_was_heard() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.run(secs(60));
     let last = world.core("a").sender.last_sequence;
-    world.ask("b", crate::ClusterRequest::Shutdown);
+    world.ask("b", systole_types::ClusterRequest::Shutdown);
     world.until(secs(5), "b ended", |w| w.nodes[&name("b")].core.is_none());
     assert!(world.nodes[&name("b")].peers[&name("a")].1 >= last);
 }

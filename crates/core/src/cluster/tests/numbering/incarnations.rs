@@ -3,7 +3,7 @@
 use super::fixture::{LegacyFixture, OURS, status};
 use crate::cluster::tests::world::{TestCluster, millis, name, secs};
 use crate::node::NodeIdentity;
-use crate::{Beat, Event, Generation, Input, LinkName, Message, MessageBody, NodeState, PeerAck, Sequence};
+use systole_types::{Beat, Event, Generation, Input, LinkName, Message, MessageBody, NodeState, PeerAck, Sequence};
 
 fn active() -> MessageBody {
     status(NodeState::Active)

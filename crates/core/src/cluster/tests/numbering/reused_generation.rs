@@ -4,7 +4,7 @@
 use super::fixture::{LegacyFixture, OURS, settings, status};
 use crate::cluster::tests::world::{KEY, millis, name, secs};
 use crate::node::NodeIdentity;
-use crate::{
+use systole_types::{
     ArpProbeMode, Beat, Claim, ClaimState, Event, Fitness, Generation, GroupId, GroupSettings, JobKind, Message,
     MessageBody, NodeState, PeerAck, RetryLimit, Sequence,
 };
@@ -36,7 +36,7 @@ fn home(chance: u32) -> LegacyFixture {
         follows: false,
         replica: None,
     };
-    LegacyFixture::of(crate::ClusterSettings { groups: vec![group], ..settings() }, identity(chance))
+    LegacyFixture::of(systole_types::ClusterSettings { groups: vec![group], ..settings() }, identity(chance))
 }
 
 /// Builds a heartbeat of a that claims no group and acknowledges everything that b has sent.

@@ -1,7 +1,7 @@
 //! Network faults of the simulated cluster: carrier loss and partitions.
 
 use super::{LINKS, TestCluster, name};
-use crate::{Input, NodeName};
+use systole_types::{Input, NodeName};
 
 impl TestCluster {
     pub fn carrier(&mut self, text: &str, carrier: bool) {

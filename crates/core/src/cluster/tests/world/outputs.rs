@@ -1,7 +1,7 @@
 //! Executes the outputs of a core in the simulated cluster.
 
 use super::{QueuedEvent, TestCluster, millis, secs};
-use crate::{Event, JobKind, NetworkRequest, NodeName, Output};
+use systole_types::{Event, JobKind, NetworkRequest, NodeName, Output};
 
 impl TestCluster {
     pub(super) fn carry_out(&mut self, me: &NodeName, output: Output) {

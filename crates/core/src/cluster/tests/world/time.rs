@@ -2,13 +2,13 @@
 
 use super::{QueuedEvent, TestCluster, name, secs};
 use crate::cluster::Cluster;
-use crate::{
-    ArpProbeResult, ClaimState, Event, ExternalHost, GroupCondition, Input, Job, JobKind, JobOutcome, Message,
-    MessageBody, Moment, NetworkResponse, NodeName, RejectReason,
-};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use systole_types::{
+    ArpProbeResult, ClaimState, Event, ExternalHost, GroupCondition, Input, Job, JobKind, JobOutcome, Message,
+    MessageBody, Moment, NetworkResponse, NodeName, RejectReason,
+};
 
 impl TestCluster {
     /// Returns a settled cluster in which a runs the group.
@@ -208,9 +208,9 @@ impl TestCluster {
         self.nodes.get_mut(&name(text)).unwrap()
     }
 
-    pub fn status(&mut self, text: &str) -> crate::ClusterStatus {
-        let id = self.ask(text, crate::ClusterRequest::Status);
-        let Some(crate::ClusterResponse::Status(status)) = self.answer(text, id) else { panic!("no status") };
+    pub fn status(&mut self, text: &str) -> systole_types::ClusterStatus {
+        let id = self.ask(text, systole_types::ClusterRequest::Status);
+        let Some(systole_types::ClusterResponse::Status(status)) = self.answer(text, id) else { panic!("no status") };
         (**status).clone()
     }
 

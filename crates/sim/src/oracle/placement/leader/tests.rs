@@ -5,7 +5,7 @@ use crate::network::SimLinkKind;
 use crate::oracle::tests::report_stop;
 use crate::plan::{ClusterPlan, groups_of, timing_of};
 use crate::script::LastingFault;
-use systole_core::{Failback, LinkName, NodeName, StopCause};
+use systole_types::{Failback, LinkName, NodeName, StopCause};
 
 /// Starts a pair whose group follows a leader on the first node.
 fn following() -> SimWorld {

@@ -2,9 +2,9 @@
 
 use super::held::held;
 use super::{BAD_PARAMETER, NO, OTHER, StatusSubcommand, ToolArguments, ToolOutput};
-use systole_core::status::{LinkStatus, NodeStatus};
-use systole_core::{ClusterStatus, LinkName, NodeName, NodeState};
 use systole_protocol::VERSION;
+use systole_types::status::{LinkStatus, NodeStatus};
+use systole_types::{ClusterStatus, LinkName, NodeName, NodeState};
 
 /// Heartbeat's default node weight.
 const WEIGHT: u32 = 100;

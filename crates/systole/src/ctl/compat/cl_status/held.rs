@@ -1,7 +1,7 @@
 //! `cl_status rscstatus`: summarises in one word which groups run on this node.
 
-use systole_core::status::GroupStatus;
-use systole_core::{ClaimState, ClusterStatus, NodeState};
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, ClusterStatus, NodeState};
 
 /// Returns `none`, `local`, `foreign`, `all` or `transition`.
 ///

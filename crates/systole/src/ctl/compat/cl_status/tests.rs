@@ -3,8 +3,8 @@
 use super::held::held;
 use super::*;
 use crate::ctl::client::ClientError;
-use systole_core::{ClaimState, GroupId, NodeName, NodeState};
 use systole_protocol::samples;
+use systole_types::{ClaimState, GroupId, NodeName, NodeState};
 
 const HA_CF: &str = "keepalive 500ms\nnode alpha beta\n";
 
@@ -175,7 +175,7 @@ fn word(groups: &[(&str, ClaimState)], peer: NodeState) -> &'static str {
     for (index, (home, here)) in groups.iter().enumerate() {
         let key = format!("group{index}");
         let home = NodeName::new(if *home == "a" { "alpha" } else { "beta" }).unwrap();
-        status.groups.push(systole_core::status::GroupStatus {
+        status.groups.push(systole_types::status::GroupStatus {
             group: GroupId::of_key(&key),
             key,
             home,

@@ -2,8 +2,8 @@
 //! Other events are ordered by timestamp, corrected for the current clock difference.
 
 use std::collections::BTreeMap;
-use systole_core::NodeName;
 use systole_protocol::{HistoryEntry, NodeHistory};
+use systole_types::NodeName;
 
 /// One event in the merged history.
 #[derive(Debug, Clone, PartialEq, Eq)]

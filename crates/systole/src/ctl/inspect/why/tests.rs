@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::{object, page};
-use systole_core::status::TimeoutReason;
-use systole_core::{ClaimState, NodeName};
 use systole_protocol::GroupCounters;
 use systole_protocol::decision::{
     DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
 };
 use systole_protocol::samples::status;
+use systole_types::status::TimeoutReason;
+use systole_types::{ClaimState, NodeName};
 
 fn stage(mark: StageKind, of: Option<&str>, at_us: u64, took_us: Option<u64>) -> DecisionStage {
     let ns = |us: u64| us * 1000;

@@ -3,8 +3,6 @@
 use super::{between, ms};
 use crate::ctl::status::describe_timeout;
 use std::fmt::Write as _;
-use systole_core::status::{GroupStatus, TimeoutReason};
-use systole_core::{ClaimState, ClusterStatus};
 use systole_protocol::Finding;
 use systole_protocol::decision::{
     DecisionKind, DecisionOutcome, DecisionRecord, DecisionStage, GroupDecisions, RefusedAction, StageKind,
@@ -13,6 +11,8 @@ use systole_protocol::health::safeguards::is_unready_standby;
 use systole_protocol::health::{detection, group_problems};
 use systole_protocol::text::clean;
 use systole_protocol::time::{LocalTimestamp, span};
+use systole_types::status::{GroupStatus, TimeoutReason};
+use systole_types::{ClaimState, ClusterStatus};
 
 /// The length limit for text received from the daemon.
 const LONG: usize = 1000;

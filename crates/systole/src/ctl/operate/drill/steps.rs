@@ -5,12 +5,12 @@ use crate::ctl::client::{ClientError, ControlClient, Probes, TestNotifications};
 use anyhow::{Context, Result, anyhow, bail};
 use std::fmt;
 use std::time::{Duration, Instant};
-use systole_core::{ClusterRequest, NodeName};
 use systole_hands::control::drill::{DrillJournal, DrillUndo};
 use systole_host::paths::Paths;
 use systole_protocol::text::{clean, quoted};
 use systole_protocol::{ProbeOutcome, ProbedAddress};
 use systole_sys::signals::{Signal, SignalPipe};
+use systole_types::{ClusterRequest, NodeName};
 
 /// A database may take minutes to start.
 const MOVES_WITHIN: Duration = Duration::from_secs(1200);

@@ -17,11 +17,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use systole_config::{AuthKey, KeyRotation, WitnessConfig};
-use systole_core::status::{KeyId, NodeStatus};
-use systole_core::{ClusterStatus, NodeName, NodeState};
 use systole_host::config_files::keys::source;
 use systole_host::paths::Paths;
 use systole_protocol::exit;
+use systole_types::status::{KeyId, NodeStatus};
+use systole_types::{ClusterStatus, NodeName, NodeState};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// After this delay, the command prints which node it is waiting for.

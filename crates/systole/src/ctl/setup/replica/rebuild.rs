@@ -4,10 +4,10 @@
 use super::{ConfiguredReplica, ReplicaError};
 use crate::ctl::client::{ControlClient, StatusQuery};
 use std::time::{Duration, Instant};
-use systole_core::replica::data::DetailKind;
-use systole_core::status::ReplicationStatus;
 use systole_host::paths::Paths;
 use systole_protocol::text::clean;
+use systole_types::replication::DetailKind;
+use systole_types::status::ReplicationStatus;
 
 const POLL: Duration = Duration::from_millis(100);
 /// The command stops waiting after this time without a step or a connection.

@@ -5,12 +5,12 @@
 
 use super::{ConfiguredReplica, ReplicaError};
 use crate::ctl::client::{ClientError, ControlClient};
-use systole_core::quorum::vote::NodeIndex;
-use systole_core::replica::grant::WriteGrant;
-use systole_core::{ClusterSettings, NodeName};
 use systole_host::paths::Paths;
 use systole_host::state::grants;
 use systole_protocol::text::clean;
+use systole_types::grant::WriteGrant;
+use systole_types::vote::NodeIndex;
+use systole_types::{ClusterSettings, NodeName};
 
 pub(super) fn run(
     replica: &ConfiguredReplica,

@@ -5,13 +5,13 @@ use serde_json::json;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 use systole_config::{Diagnostic, WitnessedCluster};
-use systole_core::status::WitnessedNode;
 use systole_host::paths::Paths;
 use systole_protocol::WitnessedPairStatus;
 use systole_protocol::exit;
 use systole_protocol::health::{self, quorum};
 use systole_protocol::text::clean;
 use systole_protocol::time::span;
+use systole_types::status::WitnessedNode;
 use systoled::witness::configs::PairConfigs;
 
 /// A node counts as unreachable after this time, which exceeds any usual heartbeat interval.

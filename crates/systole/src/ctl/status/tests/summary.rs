@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::ctl::status::summary::{level, summary};
-use systole_core::QuorumRule;
-use systole_core::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
-use systole_core::status::{QuorumStatus, VoterStatus};
 use systole_protocol::{Finding, FindingKind, ProtectionLevel};
+use systole_types::QuorumRule;
+use systole_types::readiness::{Safeguard, SafeguardCheck, SafeguardHealth};
+use systole_types::status::{QuorumStatus, VoterStatus};
 
 fn beta() -> NodeName {
     NodeName::new("beta").unwrap()

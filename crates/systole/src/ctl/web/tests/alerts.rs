@@ -3,8 +3,8 @@
 use super::{samples, seen};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use systole_core::status::UptimePeriod;
-use systole_core::{ClaimState, NodeName};
+use systole_types::status::UptimePeriod;
+use systole_types::{ClaimState, NodeName};
 
 /// All times in this file are in seconds.
 const END: u64 = 480;

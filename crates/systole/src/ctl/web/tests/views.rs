@@ -2,9 +2,9 @@
 
 use super::{samples, seen};
 use crate::ctl::web::view::{self, ViewSeverity};
-use systole_core::ClusterStatus;
-use systole_core::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
-use systole_core::status::GroupStatus;
+use systole_types::ClusterStatus;
+use systole_types::readiness::{FencePoll, FenceTestResult, SafeguardCheck};
+use systole_types::status::GroupStatus;
 
 #[test]
 fn the_headline_names_what_stands_worst_among_fifty_groups() {

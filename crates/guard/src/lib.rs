@@ -1,0 +1,312 @@
+//! An independent safety check of every output of the core (the assertions S4, S7, S11 and S12).
+//!
+//! The guard keeps its own records of inputs and outputs, and calls none of the code that makes decisions. It can only
+//! veto a start or a message, and report the violation.
+#![forbid(unsafe_code)]
+
+mod incarnation;
+mod peer;
+mod sent;
+
+use peer::GuardedPeer;
+use sent::SentDigests;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use systole_types::api::input::Input;
+use systole_types::api::job::{GroupCondition, Job, JobId, JobKind, JobOutcome};
+use systole_types::api::network::{HostCheckResult, NetworkResponse};
+use systole_types::api::output::{Assertion, Event, Output};
+use systole_types::fastdead::HOST_CHECK_TIME;
+use systole_types::message::beat::ClaimState;
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::Generation;
+use systole_types::names::{GroupId, NodeName, Sequence};
+use systole_types::settings::timing::Timing;
+use systole_types::settings::{ClusterSettings, Failback};
+use systole_types::time::Moment;
+use systole_types::util::repeat_filter::RepeatFilter;
+
+/// A violated assertion, with a message for the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuardViolation {
+    pub rule: Assertion,
+    pub what: String,
+    /// Identifies the subject of the violation, so that repeated reports can be suppressed.
+    about: u64,
+    /// The output must be dropped.
+    pub withhold: bool,
+}
+
+/// The state of one group on this node, derived only from jobs and their results.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct GuardedGroup {
+    id: GroupId,
+    key: String,
+    /// This node is the group's home node.
+    at_home: bool,
+    /// Running the group on two nodes at once would corrupt its data.
+    #[serde(default)]
+    once: bool,
+    /// The group was started here and not stopped since, so another start is a restart and not a takeover.
+    kept: bool,
+    /// Resources may still be running: the group has not been inspected, or its stop has not succeeded.
+    unstopped: bool,
+    job: Option<(JobId, JobKind)>,
+}
+
+/// The guard's own records of groups, peers and sent messages.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Guard {
+    me: NodeName,
+    timing: Timing,
+    /// The cluster is not a pair and has no quorum, so no peer may be declared dead before deadtime.
+    #[serde(default)]
+    several: bool,
+    /// Whether a legacy peer's `local` and `foreign` resource reports can be interpreted. That needs a pair.
+    judges_halves: bool,
+    groups: Vec<GuardedGroup>,
+    peers: Vec<GuardedPeer>,
+    said: SentDigests,
+    /// The index of the sender, if the current input is a duplicate or outdated message that must have no effect.
+    repeated: Option<usize>,
+    /// Recently reported violations. Snapshots omit them, so a replay reports them once more.
+    #[serde(skip)]
+    told: RepeatFilter<(Assertion, u64)>,
+    /// The time of the last input.
+    #[serde(default)]
+    noted: Moment,
+}
+
+impl Guard {
+    /// Creates the guard. `known` has the last message received from each peer before this daemon started.
+    pub fn new(settings: &ClusterSettings, known: &[(NodeName, Generation, Sequence)]) -> Guard {
+        let hold = |g: &systole_types::settings::GroupSettings| GuardedGroup {
+            id: g.id,
+            key: g.key.clone(),
+            at_home: g.home() == Some(&settings.me),
+            once: g.has_data,
+            kept: false,
+            unstopped: true,
+            job: None,
+        };
+        let floor = |n: &NodeName| known.iter().find(|(k, ..)| k == n).map(|(_, life, number)| (*life, *number));
+        let others = settings.nodes.iter().filter(|n| **n != settings.me);
+        Guard {
+            me: settings.me.clone(),
+            timing: settings.timing,
+            several: !settings.is_pair() && settings.third.is_none(),
+            judges_halves: settings.is_pair() && settings.failback != Failback::Legacy,
+            groups: settings.groups.iter().map(hold).collect(),
+            peers: others.map(|n| GuardedPeer::new(n.clone(), floor(n).unwrap_or_default())).collect(),
+            said: SentDigests::default(),
+            repeated: None,
+            told: RepeatFilter::default(),
+            noted: Moment::default(),
+        }
+    }
+
+    /// Records an input before the core acts on it.
+    pub fn note(&mut self, now: Moment, input: &Input) {
+        self.repeated = None;
+        let passed = now.since(std::mem::replace(&mut self.noted, now));
+        match input {
+            Input::Received { message, .. } => self.record_message(message, now),
+            Input::Stalled { for_ms } => {
+                // The clock may stand still while a host is suspended, so discount no more time than it shows as
+                // elapsed.
+                let stall = Duration::from_millis(*for_ms).min(passed);
+                self.peers.iter_mut().for_each(|p| p.discount_stall(now, stall));
+            }
+            Input::Gaps { node, observed } => {
+                let early = self.timing.adaptive_timeout(*observed, 0.0);
+                self.peers.iter_mut().filter(|p| p.name == *node).for_each(|p| p.early = early);
+            }
+            Input::Unreachable { .. } => {
+                let early = Some(self.timing.closed_port_timeout());
+                self.peers.iter_mut().for_each(|p| p.refused = early);
+            }
+            Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
+                let lifetime = || self.timing.address_lifetime_s().map(|seconds| Duration::from_secs(seconds.into()));
+                let limit = match host_probe {
+                    HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly => Some(HOST_CHECK_TIME / 2),
+                    HostCheckResult::None { witnessed: false } => Some(self.timing.unconfirmed_timeout()),
+                    HostCheckResult::Beats => lifetime(),
+                    HostCheckResult::Unknown => None,
+                };
+                let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
+                for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
+                    // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
+                    peer.examined =
+                        peer.examined.filter(|_| *host_probe != HostCheckResult::Beats).into_iter().chain(limit).min();
+                }
+            }
+            Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),
+            Input::HandsUp { found } => {
+                for group in &mut self.groups {
+                    let stopped = found.iter().any(|(id, c)| *id == group.id && *c == GroupCondition::Stopped);
+                    (group.job, group.unstopped) = (None, group.unstopped && !stopped);
+                }
+            }
+            Input::JobDone { id, group, outcome } => self.job_ended(*id, *group, outcome),
+            _ => {}
+        }
+    }
+
+    fn record_message(&mut self, message: &Message, now: Moment) {
+        let Some(index) = self.peers.iter().position(|p| p.name == message.from) else { return };
+        let said = self.said.acknowledgeable_range();
+        if self.peers[index].record_message(message, now, self.timing.deadtime(), said) {
+            self.repeated = Some(index);
+        }
+    }
+
+    fn job_ended(&mut self, id: JobId, group: GroupId, outcome: &JobOutcome) {
+        let Some(group) = self.groups.iter_mut().find(|g| g.id == group) else { return };
+        let Some((_, kind)) = group.job.filter(|(ours, _)| *ours == id) else { return };
+        group.job = None;
+        match (kind, outcome) {
+            (JobKind::Stop | JobKind::Yield, JobOutcome::Done) => group.unstopped = false,
+            (JobKind::Start, JobOutcome::Failed { .. }) => group.kept = false,
+            (JobKind::Start, JobOutcome::Stuck { .. } | JobOutcome::Cancelled | JobOutcome::Found(_)) => {
+                group.kept = false;
+                group.unstopped = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks whether a job may be issued, and records it if so.
+    ///
+    /// # Errors
+    /// Returns the assertion that the job would violate.
+    pub fn allow(&mut self, job: &Job, now: Moment) -> Result<(), GuardViolation> {
+        let Some(index) = self.groups.iter().position(|g| g.id == job.group) else { return Ok(()) };
+        match job.kind {
+            JobKind::Start => {
+                self.check_start(&self.groups[index], now)?;
+                self.groups[index].kept = true;
+            }
+            JobKind::Stop | JobKind::Yield => {
+                self.groups[index].kept = false;
+                self.groups[index].unstopped = true;
+            }
+            // These jobs take nothing over, so they are safe on any node.
+            JobKind::Warm | JobKind::Cool | JobKind::Inspect | JobKind::Announce => return Ok(()),
+        }
+        self.groups[index].job = Some((job.id, job.kind));
+        Ok(())
+    }
+
+    /// Checks whether a group left by the previous daemon may be adopted, and records it as started if so.
+    ///
+    /// # Errors
+    /// Returns the assertion that the adoption would violate.
+    pub fn keep(&mut self, group: GroupId, now: Moment) -> Result<(), GuardViolation> {
+        let Some(index) = self.groups.iter().position(|g| g.id == group) else { return Ok(()) };
+        self.check_peers(&self.groups[index], now)?;
+        self.groups[index].kept = true;
+        self.groups[index].unstopped = false;
+        Ok(())
+    }
+
+    fn check_start(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
+        let me = &self.me;
+        let key = &group.key;
+        if group.kept {
+            return Ok(());
+        }
+        if group.unstopped {
+            let what = format!("{me} tried to start {key} before its own stop of that group had succeeded");
+            return Err(GuardViolation { rule: Assertion::S7, what, about: u64::from(group.id.0), withhold: true });
+        }
+        self.check_peers(group, now)
+    }
+
+    fn check_peers(&self, group: &GuardedGroup, now: Moment) -> Result<(), GuardViolation> {
+        let broken = |rule, what| Err(GuardViolation { rule, what, about: u64::from(group.id.0), withhold: true });
+        let me = &self.me;
+        let key = &group.key;
+        for peer in &self.peers {
+            let examined = if group.once { None } else { peer.examined };
+            let early = [examined, peer.refused, peer.early].into_iter().flatten().min();
+            let dead = match early {
+                Some(early) if !self.several => early,
+                _ => self.timing.deadtime(),
+            };
+            let Some((state, ago)) = peer.claim(group.id, group.at_home, self.judges_halves, now, dead) else {
+                continue;
+            };
+            let name = &peer.name;
+            let ago = ago.as_millis();
+            match state {
+                ClaimState::Idle | ClaimState::Want => {}
+                ClaimState::Stopping => {
+                    let what = format!("{me} tried to start {key}, which {name} was still stopping {ago} ms ago");
+                    return broken(Assertion::S7, what);
+                }
+                ClaimState::Starting | ClaimState::Running | ClaimState::Blocked => {
+                    let what = format!("{me} tried to start {key}, which {name} reported as {state:?} {ago} ms ago");
+                    return broken(Assertion::S4, what);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks an output before it leaves the core.
+    pub fn check_output(&mut self, output: &Output) -> Option<GuardViolation> {
+        match output {
+            Output::Send(message) => {
+                let again = self.said.is_retransmission(message);
+                let broken = self.said.check(message);
+                // A retransmitted heartbeat carries old acknowledgements, so do not check them.
+                broken.or_else(|| if again { None } else { self.check_acks(message) })
+            }
+            Output::PersistPeer { node, generation, sequence, .. } => {
+                let peer = self.peers.iter_mut().find(|p| p.name == *node)?;
+                let error = peer.record_persisted((*generation, *sequence)).err()?;
+                let what = format!("tried to persist a wrong sequence number for {node}: {error}");
+                Some(GuardViolation { rule: Assertion::S12, what, about: 0, withhold: true })
+            }
+            Output::Report(event) => self.check_event(event),
+            _ => None,
+        }
+    }
+
+    /// Checks the acknowledgements in our heartbeat: they must never decrease, nor exceed what was received.
+    fn check_acks(&mut self, message: &Message) -> Option<GuardViolation> {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return None };
+        let mut found = None;
+        for hears in &beat.acks {
+            let Some(peer) = self.peers.iter_mut().find(|p| p.name == hears.node) else { continue };
+            if let Err(error) = peer.record_ack((hears.generation, hears.sequence)) {
+                let what = format!("acknowledged a wrong sequence number of {}: {error}", hears.node);
+                found = Some(GuardViolation { rule: Assertion::S12, what, about: 1, withhold: false });
+            }
+        }
+        found
+    }
+
+    /// Checks that a duplicate or outdated message has not changed the state of its sender.
+    fn check_event(&self, event: &Event) -> Option<GuardViolation> {
+        let peer = &self.peers[self.repeated?];
+        let about = match event {
+            Event::PeerState { node, .. } | Event::PeerReturned { node } | Event::PeerLeft { node } => Some(node),
+            Event::PeerRestarted { node, .. } => Some(node),
+            _ => None,
+        };
+        if !peer.is_settled() || about != Some(&peer.name) {
+            return None;
+        }
+        let what = format!("a duplicate or outdated message from {} caused the event {event:?}", peer.name);
+        Some(GuardViolation { rule: Assertion::S12, what, about: 2, withhold: false })
+    }
+
+    /// Returns whether to report a violation. Repeats are rate-limited.
+    pub fn should_report(&mut self, broken: &GuardViolation, now: Moment) -> bool {
+        self.told.should_report((broken.rule, broken.about), now)
+    }
+}
+
+#[cfg(test)]
+mod tests;

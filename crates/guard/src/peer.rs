@@ -1,0 +1,257 @@
+//! The guard's record of one peer: its current incarnation, candidates for the next one, and what we have acknowledged.
+
+use crate::incarnation::IncarnationRecord;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::time::Duration;
+use systole_types::message::beat::ClaimState;
+use systole_types::message::{Message, MessageBody};
+use systole_types::names::{Generation, GroupId, NodeName, Sequence};
+use systole_types::time::Moment;
+
+/// A message that is more than this many sequence numbers ahead does not replace a live peer's claims by itself.
+const FAR: u64 = 500;
+/// Maximum number of candidate incarnations per peer. More can only come from forged messages.
+const CANDIDATES_MAX: usize = 4;
+
+type GuardedNumber = (Generation, Sequence);
+
+/// The reason why a sequence number of a peer must not be acknowledged or persisted.
+#[derive(Debug)]
+pub(super) enum SequenceError {
+    Decreased { number: GuardedNumber, before: GuardedNumber },
+    NeverReceived { number: GuardedNumber, highest: GuardedNumber },
+}
+
+impl fmt::Display for SequenceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let show = |(generation, sequence): GuardedNumber| format!("{} (generation {})", sequence.0, generation.0);
+        match *self {
+            Self::Decreased { number, before } => {
+                write!(f, "{} is below the previous number, {}", show(number), show(before))
+            }
+            Self::NeverReceived { number, highest } => {
+                write!(f, "{} is above the highest number received, {}", show(number), show(highest))
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct GuardedPeer {
+    pub(super) name: NodeName,
+    /// The last message received before this daemon started.
+    floor: GuardedNumber,
+    highest: GuardedNumber,
+    #[serde(rename = "word")]
+    current: Option<IncarnationRecord>,
+    /// Candidates: other generations, or numbers far ahead. They are tracked separately, as some may be replayed or
+    /// forged.
+    next: Vec<IncarnationRecord>,
+    /// Our heartbeats have acknowledged the peer's newest message since its incarnation began.
+    settled: bool,
+    named: GuardedNumber,
+    remembered: GuardedNumber,
+    /// The shortest failure timeout that the observed heartbeat gaps allow.
+    pub(super) early: Option<Duration>,
+    /// The shortest failure timeout allowed while the peer is silent and its host reports the heartbeat port as closed.
+    #[serde(default)]
+    pub(super) refused: Option<Duration>,
+    /// The shortest failure timeout allowed after a host probe. If the host answered, it is the lifetime of its
+    /// addresses.
+    #[serde(default, alias = "powerless")]
+    pub(super) examined: Option<Duration>,
+}
+
+impl GuardedPeer {
+    pub(super) fn new(name: NodeName, floor: GuardedNumber) -> GuardedPeer {
+        let nothing = GuardedNumber::default();
+        GuardedPeer {
+            name,
+            floor,
+            highest: floor,
+            current: None,
+            next: Vec::new(),
+            settled: false,
+            named: nothing,
+            remembered: nothing,
+            early: None,
+            refused: None,
+            examined: None,
+        }
+    }
+
+    /// Records a message. Returns true if it is a duplicate or outdated, and so must have no effect. `said` is the
+    /// range of our sequence numbers that it may acknowledge.
+    pub(super) fn record_message(
+        &mut self,
+        message: &Message,
+        now: Moment,
+        deadtime: Duration,
+        said: Option<(Sequence, Sequence)>,
+    ) -> bool {
+        let Some(generation) = message.generation else { return false };
+        let Some(sequence) = message.sequence else {
+            self.record_unsequenced(message, generation, said);
+            return false;
+        };
+        let number = (generation, sequence);
+        if number <= self.floor {
+            return true;
+        }
+        let before = self.highest;
+        self.highest = before.max(number);
+        let Some(word) = &mut self.current else {
+            self.current = IncarnationRecord::begun(message, number, now);
+            if let Some(word) = &mut self.current
+                && before.0 == generation
+            {
+                // Later messages may have arrived before this first heartbeat. Everything below their numbers counts as
+                // late.
+                word.overtake(before.1.0, FAR);
+            }
+            return false;
+        };
+        if generation < word.generation {
+            let known = generation <= self.named.0;
+            if !known {
+                // The higher generation may have been forged. Track both until our heartbeats acknowledge one.
+                self.record_candidate(message, number, now);
+            }
+            return known;
+        }
+        if generation == word.generation && sequence.0 <= word.top {
+            if word.was_heard(sequence.0) {
+                return true;
+            }
+            word.supplement(message, sequence.0);
+            return false;
+        }
+        let fresh = now.since(word.at) < deadtime;
+        if generation == word.generation && (!fresh || sequence.0 - word.top <= FAR) {
+            word.advance(message, sequence.0, now);
+            // Only a new message of the current incarnation proves that the daemon is up. An older one may be replayed.
+            self.refused = None;
+            self.examined = None;
+            self.next.clear();
+            return false;
+        }
+        self.settled = false;
+        self.record_candidate(message, number, now);
+        if !fresh {
+            self.promote_candidate(|next| is_near(next, number));
+        }
+        false
+    }
+
+    /// Makes the first candidate that matches `it` the current incarnation.
+    fn promote_candidate(&mut self, it: impl Fn(&IncarnationRecord) -> bool) {
+        if let Some(place) = self.next.iter().position(it) {
+            let word = self.next.swap_remove(place);
+            self.next.retain(|next| next.generation > word.generation);
+            self.current = Some(word);
+        }
+    }
+
+    fn record_candidate(&mut self, message: &Message, number: GuardedNumber, now: Moment) {
+        let sequence = number.1.0;
+        // Match candidates by sequence number too: a message far ahead within the same generation may be forged.
+        if let Some(next) = self.next.iter_mut().find(|next| is_near(next, number)) {
+            if sequence > next.top {
+                next.advance(message, sequence, now);
+            } else {
+                // A shutdown notice may have overtaken the heartbeat that releases the groups.
+                next.supplement(message, sequence);
+            }
+        } else if let Some(begun) = IncarnationRecord::begun(message, number, now) {
+            self.next.push(begun);
+            // Evict the candidate with the fewest messages: a real incarnation sends many consecutive ones.
+            if self.next.len() > CANDIDATES_MAX
+                && let Some((least, _)) = self.next.iter().enumerate().min_by_key(|(_, next)| next.heard())
+            {
+                self.next.remove(least);
+            }
+        }
+    }
+
+    fn record_unsequenced(&mut self, message: &Message, generation: Generation, said: Option<(Sequence, Sequence)>) {
+        let addressed = message.to.is_some() || message.to_uuid.is_some();
+        let (MessageBody::Ack { sequence }, Some((above, up_to))) = (&message.body, said) else { return };
+        if let Some(word) = self.current.as_mut().filter(|w| w.generation == generation)
+            && addressed
+            && *sequence > above
+            && *sequence <= up_to
+        {
+            word.answers();
+        }
+    }
+
+    /// Discounts a stall of this node, during which it could not receive anything.
+    pub(super) fn discount_stall(&mut self, now: Moment, stall: Duration) {
+        for word in self.current.iter_mut().chain(&mut self.next) {
+            word.at = (word.at + stall).min(now);
+        }
+    }
+
+    /// Returns the peer's claim on a group and its age, if it is younger than `deadtime`. The group counts as held only
+    /// if all candidate incarnations agree.
+    pub(super) fn claim(
+        &self,
+        group: GroupId,
+        at_home: bool,
+        judges_halves: bool,
+        now: Moment,
+        deadtime: Duration,
+    ) -> Option<(ClaimState, Duration)> {
+        let ago = |word: &IncarnationRecord| Some(now.since(word.at)).filter(|ago| *ago < deadtime);
+        let says = |word: &IncarnationRecord| Some((word.state(group, at_home, judges_halves), ago(word)?));
+        let known = self.current.as_ref().and_then(says);
+        let mut next = self.next.iter().filter_map(says);
+        match known {
+            Some((state, _)) if !state.is_held() => known,
+            _ => next.clone().find(|(state, _)| !state.is_held()).or(known).or_else(|| next.next()),
+        }
+    }
+
+    /// Returns whether the peer's current incarnation is accepted, with no candidate pending.
+    pub(super) fn is_settled(&self) -> bool {
+        self.settled
+    }
+
+    /// Records that our heartbeat acknowledges the peer's message `number`.
+    ///
+    /// # Errors
+    /// Fails if `number` is above the highest one received, or below the previous one.
+    pub(super) fn record_ack(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
+        let before = std::mem::replace(&mut self.named, number);
+        // `top` may exceed `number`: only heartbeats are acknowledged, and other messages may have followed.
+        self.promote_candidate(|next| is_near(next, number) && next.top >= number.1.0);
+        self.settled |= number == self.highest && self.next.is_empty();
+        self.in_order(before, number)
+    }
+
+    /// Records that `number` is about to be persisted as the last message received from the peer.
+    ///
+    /// # Errors
+    /// Fails in the same cases as [`GuardedPeer::record_ack`].
+    pub(super) fn record_persisted(&mut self, number: GuardedNumber) -> Result<(), SequenceError> {
+        let before = self.remembered.max(self.floor);
+        self.remembered = before.max(number);
+        self.in_order(before, number)
+    }
+
+    fn in_order(&self, before: GuardedNumber, number: GuardedNumber) -> Result<(), SequenceError> {
+        if number < before {
+            Err(SequenceError::Decreased { number, before })
+        } else if number > self.highest {
+            Err(SequenceError::NeverReceived { number, highest: self.highest })
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Returns whether a message has the candidate's generation and a sequence number close to its newest one.
+fn is_near(next: &IncarnationRecord, (life, sequence): GuardedNumber) -> bool {
+    next.generation == life && next.top.abs_diff(sequence.0) <= FAR
+}

@@ -1,0 +1,10 @@
+//! The types that cross the boundary of the core: inputs, outputs, jobs and recordings.
+
+pub mod cause;
+pub mod command;
+pub mod decision;
+pub mod input;
+pub mod job;
+pub mod network;
+pub mod output;
+pub mod signals;

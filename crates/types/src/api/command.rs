@@ -1,0 +1,34 @@
+//! The commands that messages can recommend. Messages refer to them by value, so each is spelled only here.
+
+use std::fmt;
+
+#[derive(Debug, Clone, Copy)]
+pub enum SuggestedCommand {
+    ShowStatus,
+    Standby,
+    Takeover,
+    TakeoverNow,
+    AcceptLoss,
+    Cleanup,
+    Reload,
+    StopAndStart,
+    ProlongMaintenance,
+    EndMaintenance,
+}
+
+impl fmt::Display for SuggestedCommand {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            SuggestedCommand::ShowStatus => "systole status",
+            SuggestedCommand::Standby => "systole standby",
+            SuggestedCommand::Takeover => "systole takeover",
+            SuggestedCommand::TakeoverNow => "systole takeover --now",
+            SuggestedCommand::AcceptLoss => "systole takeover --now --accept-loss",
+            SuggestedCommand::Cleanup => "systole cleanup",
+            SuggestedCommand::Reload => "systole reload",
+            SuggestedCommand::StopAndStart => "systemctl restart systoled",
+            SuggestedCommand::ProlongMaintenance => "systole maintenance on --for 24h",
+            SuggestedCommand::EndMaintenance => "systole maintenance off",
+        })
+    }
+}

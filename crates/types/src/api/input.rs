@@ -1,0 +1,174 @@
+//! The inputs of the core, including operator requests and their responses.
+
+use crate::api::job::{GroupCondition, JobId, JobOutcome};
+use crate::api::network::NetworkResponse;
+use crate::api::signals::{LeaderState, PowerSignal};
+use crate::fastdead::ObservedGaps;
+use crate::grant::{GrantRecord, ReplicaObservation};
+use crate::message::Message;
+use crate::message::beat::MaintenanceRecord;
+use crate::names::{GroupId, LinkName, NodeName};
+use crate::status::ClusterStatus;
+use crate::vote::QuorumRecord;
+use serde::{Deserialize, Serialize};
+
+/// One input of the core. Serialises to one JSON line.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Input {
+    /// A message has arrived. The caller must have authenticated it.
+    #[serde(rename = "Heard")]
+    Received { link: LinkName, message: Message },
+    /// A frame that bears a peer's name, or comes from its known address (`placed`), was rejected. Its content is
+    /// ignored, but it suggests that the peer is up.
+    Refused { link: LinkName, node: NodeName, why: RejectReason, placed: bool },
+    /// The peer's host reports the heartbeat port as closed, so no daemon runs there. Reported only if all network
+    /// links are unicast, because other kinds get no such error.
+    Unreachable { link: LinkName },
+    /// A link of this node has opened or failed. `why` is a description for messages.
+    LinkChanged { link: LinkName, open: bool, why: String },
+    /// The kernel reports the carrier state of a network interface.
+    CarrierChanged { interface: String, carrier: bool },
+    /// The peer's power state, read from the control lines of a serial link. Reported when the link opens, and on each
+    /// change.
+    Power { link: LinkName, power: PowerSignal },
+    /// The interfaces for a group's service addresses have changed. Until the first such input, the settings apply.
+    Placed { group: GroupId, place: AddressPlacement },
+    /// The result of a group's leader check has changed. `said` is the response, for messages.
+    #[serde(rename = "Followed")]
+    LeaderChecked { group: GroupId, lead: LeaderState, said: String },
+    /// A ping node, or a member of a `ping_group`, has answered.
+    Pinged { node: NodeName },
+    /// The hands process has started and has inspected every group.
+    HandsUp { found: Vec<(GroupId, GroupCondition)> },
+    /// The hands process has exited; the heart process restarts it.
+    HandsDown,
+    /// The persisted statistics of a peer's heartbeat gaps over the last seven days, including this incarnation's
+    /// reports.
+    Gaps { node: NodeName, observed: ObservedGaps },
+    /// The maintenance record that the previous daemon persisted.
+    #[serde(rename = "Paused")]
+    MaintenanceLoaded { pause: MaintenanceRecord },
+    /// The quorum rule from [`Output::RememberRule`](crate::Output::RememberRule) has been persisted.
+    RuleWritten { agreed: QuorumRecord },
+    /// The write grants from [`Output::RememberRights`](crate::Output::RememberRights) have been persisted.
+    #[serde(rename = "RightsWritten")]
+    GrantsWritten { records: Vec<(GroupId, GrantRecord)> },
+    /// The observed state of a group's replica has changed.
+    #[serde(rename = "Sighted")]
+    ReplicaObserved { group: GroupId, sight: ReplicaObservation },
+    /// A resource has failed; `why` names it. The hands process stops monitoring the group until it is started again.
+    ///
+    /// On a standby, this means that a warm service has failed, or that a stray resource keeps reappearing.
+    ResourceFailed { group: GroupId, why: String },
+    /// A group has started here, but a port that worked on another node refuses connections. Repeated while that lasts.
+    PortRefused { group: GroupId, why: String },
+    /// The resources of a group that failed to stop have exited by themselves.
+    EndedAfterAll { group: GroupId },
+    /// The hands process has finished a job.
+    JobDone { id: JobId, group: GroupId, outcome: JobOutcome },
+    /// A request has arrived from a command or a signal.
+    #[serde(rename = "Asked")]
+    Requested { id: RequestId, ask: ClusterRequest },
+    /// This process did not run for `for_ms`. The queued inputs follow, and no group is taken until the next `Tick`.
+    Stalled { for_ms: u64 },
+    /// The service addresses expired during a stall, so a peer may have taken over. Follows `Stalled`.
+    #[serde(rename = "Lapsed")]
+    AddressesExpired,
+    /// The time of the last `SleepUntil` has come. Extra ticks are harmless.
+    Tick,
+    /// The result of a probe or request to another host. Serialised under the name of the inner variant.
+    #[serde(untagged)]
+    Reply(NetworkResponse),
+}
+
+/// The reason why a peer's frames are rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RejectReason {
+    /// Authentication failed: the digest does not match, or the key number is unknown.
+    Key,
+    /// The frame is authentic but cannot be parsed, so the peer runs an incompatible version.
+    Version,
+}
+
+/// The interfaces for a group's service addresses. Interfaces can appear, vanish or be renamed while the daemon runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressPlacement {
+    /// The name and the carrier state of each interface.
+    pub interfaces: Vec<(String, bool)>,
+    /// A message that explains why an address matches no interface.
+    pub lacks: Option<String>,
+}
+
+/// Identifies a request. The caller chooses the number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct RequestId(pub u64);
+
+/// A request to the core, usually from an operator's command.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClusterRequest {
+    /// Report the status of the cluster.
+    Status,
+    /// Move these groups to a peer (`hb_standby`).
+    Standby { which: GroupSelection },
+    /// Move these groups to this node (`hb_takeover`).
+    Takeover { which: GroupSelection },
+    /// Take all groups without waiting for initdead or for an unreachable witness. The operator asserts that the peer
+    /// is powered off.
+    TakeoverNow,
+    /// Like `TakeoverNow`, even if this node's replica may lack committed writes.
+    AcceptLoss,
+    /// Request the write grant for the group with this key, whose primary has lost its replica.
+    Outdate { group: String },
+    /// Move one group, named by its key, to a node.
+    Move { group: String, node: NodeName },
+    /// Forget the failures of a group, or of all.
+    Cleanup { group: Option<String> },
+    /// Release all groups, announce the shutdown, and exit.
+    Shutdown,
+    /// Exit and leave all services running for the next daemon, which starts within `within_ms`. `None` selects the
+    /// default.
+    Restart { within_ms: Option<u64> },
+    /// Pause restarts and failover on all nodes. `groups` lists keys, and empty means all groups. `for_ms` defaults to
+    /// one hour.
+    Maintain {
+        #[serde(default)]
+        groups: Vec<String>,
+        #[serde(default)]
+        for_ms: Option<u64>,
+        #[serde(default)]
+        why: String,
+    },
+    /// End maintenance immediately.
+    EndMaintenance,
+}
+
+/// The group selector of `hb_standby` and `hb_takeover`, relative to the node that gets the command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum GroupSelection {
+    All,
+    /// Groups whose home is this node.
+    Local,
+    /// Groups whose home is another node.
+    Foreign,
+    /// A synonym of `Foreign`, used to request a failback.
+    Failback,
+}
+
+/// The response to an [`ClusterRequest`]. It is sent when the work is complete, not when the request is accepted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClusterResponse {
+    Status(Box<ClusterStatus>),
+    /// The request succeeded. `said` is a message for the operator.
+    Done {
+        said: String,
+    },
+    /// The request was refused or has failed. `why` is a message for the operator.
+    Refused {
+        why: String,
+    },
+}

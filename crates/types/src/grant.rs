@@ -1,0 +1,179 @@
+//! The write grant: the permission for one node to commit writes without its replica (decision 43).
+//!
+//! The nodes and the witness keep a numbered term for each replicated group, which says who has the grant. See
+//! replica.rs for the decisions, and systole-wire for the encoding.
+
+use crate::names::GroupId;
+use crate::replication::ReplicaFacts;
+use crate::vote::NodeIndex;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The replication settings of a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaSettings {
+    /// A digest of the replica's entry in haresources, so that the term survives a change of the group's key.
+    pub id: GroupId,
+    /// `alone=yes`: without a witness or fence device, take the grant when the peer times out.
+    pub risk: bool,
+    /// Whether the replica script reports [`ReplicaFacts`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reports: bool,
+}
+
+/// One term of the write grant. A term with a higher number supersedes a lower one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct GrantTerm {
+    /// The term number. 0 means that no term is recorded for these data.
+    pub number: u64,
+    #[serde(rename = "right")]
+    pub grant: WriteGrant,
+}
+
+impl GrantTerm {
+    /// The term of data for which nothing is recorded.
+    pub const UNKNOWN: GrantTerm = GrantTerm { number: 0, grant: WriteGrant::Both(GrantArbiter::Nobody) };
+    /// An upper limit that no real cluster reaches. Higher terms are ignored, to rule out overflow.
+    pub const NUMBER_MAX: u64 = 1 << 39;
+}
+
+/// The node that has the write grant during a term, if any.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WriteGrant {
+    /// Both nodes have every committed write. Either can get the next term from its peer or from this arbiter.
+    Both(GrantArbiter),
+    /// This node may commit writes standalone, and the other node is stale.
+    Of(NodeIndex),
+}
+
+/// The authority that issues the grant when the peer is unreachable. It is part of the term, so both nodes always ask
+/// the same one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GrantArbiter {
+    Nobody,
+    /// The witness with this identity. A witness that loses its state gets a new identity.
+    Witness(u32),
+    /// A fence device, which powers the unreachable node off.
+    Fence,
+    /// A timeout alone. In a partition, both nodes take the grant.
+    Silence,
+}
+
+/// A node's request for the next term. A request is never withdrawn, so if both nodes ask, only one yields. Later
+/// variants have priority.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GrantRequest {
+    Nobody,
+    /// A request to the peer, to become the primary.
+    #[serde(rename = "as_taker")]
+    AsStandby,
+    /// A request to the peer, to continue as the primary.
+    #[serde(rename = "as_writer")]
+    AsPrimary,
+    /// A request that has also gone to the witness, which may already have granted it.
+    Arbiter,
+}
+
+/// A node's persistent grant state. A change is neither announced nor acted on until it is on disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GrantRecord {
+    #[serde(rename = "line")]
+    pub term: GrantTerm,
+    pub asks: GrantRequest,
+    /// Whether the local data may contain commits that the peer lacks, and must be set aside before a rejoin.
+    pub aside: bool,
+}
+
+impl GrantRecord {
+    /// The record of a node that has nothing on disk.
+    pub const UNKNOWN: GrantRecord = GrantRecord { term: GrantTerm::UNKNOWN, asks: GrantRequest::Nobody, aside: false };
+}
+
+/// The grant records, keyed by [`ReplicaSettings::id`].
+pub type GrantRecords = BTreeMap<GroupId, GrantRecord>;
+
+/// The grant state of one replica, as sent in each heartbeat. A witness sends its own term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct GrantAnnouncement {
+    /// The replica's [`ReplicaSettings::id`].
+    #[serde(rename = "copy")]
+    pub replica: GroupId,
+    #[serde(rename = "line")]
+    pub term: GrantTerm,
+    pub asks: GrantRequest,
+    /// Whether the sender knows that its peer has every committed write.
+    #[serde(rename = "complete")]
+    pub in_sync: bool,
+}
+
+/// The terms that a witness daemon persists for one pair.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WitnessGrants {
+    /// The witness's identity, chosen at random when this state is created.
+    #[serde(rename = "mark")]
+    pub identity: u32,
+    #[serde(rename = "lines")]
+    pub terms: BTreeMap<GroupId, GrantTerm>,
+}
+
+/// The desired state of a replica, sent to the hands process. Each instruction replaces the previous one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaInstruction {
+    /// Echoed in observations, so that those made before this instruction can be ignored.
+    pub serial: u64,
+    pub role: ReplicaRole,
+    /// Keep the primary running if the group fails to start, because the peer can take over only after catching up.
+    /// Changing only this flag does not increase `serial`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_primary: bool,
+}
+
+/// The replication mode that the hands process should establish.
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicaRole {
+    /// Change nothing.
+    #[default]
+    Watch,
+    /// Standalone: the primary commits without its replica.
+    #[serde(rename = "alone")]
+    Standalone,
+    /// Synchronous: the primary commits only what both nodes have.
+    #[serde(rename = "both")]
+    Synchronous,
+    /// Stop the primary ahead of the rest of its group. Its writes are blocked, so services that wait for them would
+    /// never stop.
+    Abort,
+    /// Replicate from the peer. See [`GrantRecord::aside`] for `aside`.
+    Rejoin { aside: bool },
+}
+
+/// The sync state of primary and replica, ordered from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SyncState {
+    /// In sync: both have every committed write, and replication is synchronous.
+    #[serde(rename = "complete")]
+    InSync,
+    /// The replica is connected and lags by this many bytes.
+    Behind(u64),
+    /// The replica is not connected.
+    Unknown,
+}
+
+/// The state of a replica that the hands process observed after applying a [`ReplicaInstruction`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaObservation {
+    pub serial: u64,
+    /// Whether this node is the primary.
+    pub writes: bool,
+    /// The sync state, or an error message for the operator.
+    pub fit: Result<SyncState, String>,
+    #[serde(default, skip_serializing_if = "ReplicaFacts::is_empty")]
+    pub facts: Box<ReplicaFacts>,
+}

@@ -1,0 +1,43 @@
+//! The types that all parts of Systole share: names, settings, messages, status, and the inputs and outputs of the core.
+#![forbid(unsafe_code)]
+
+pub mod api;
+pub mod fastdead;
+pub mod grant;
+pub mod level;
+pub mod message;
+pub mod names;
+pub mod probe_schedule;
+pub mod readiness;
+pub mod replication;
+pub mod settings;
+pub mod status;
+pub mod time;
+pub mod util;
+pub mod vote;
+
+pub use api::cause::{GroupCause, StartCause, StopCause};
+pub use api::decision::{GroupDecision, SilenceTimeline};
+pub use api::input::{
+    AddressPlacement, ClusterRequest, ClusterResponse, GroupSelection, Input, RejectReason, RequestId,
+};
+pub use api::job::{GroupCondition, Job, JobId, JobKind, JobOutcome, WarmState};
+pub use api::network::{
+    ArpProbeMode, ArpProbeResult, EntryOrigin, ExternalHost, HostCheckResult, NetworkRequest, NetworkResponse,
+    NewStoreEntry,
+};
+pub use api::network::{ArpTest, ChallengeResult, ChallengeStep, StoreFault};
+pub use api::output::{Assertion, Event, Output};
+pub use api::signals::{LeaderState, PowerSignal};
+pub use fastdead::{FastDead, ObservedGaps};
+pub use message::beat::{
+    Beat, Claim, ClaimState, Fitness, MaintenanceRecord, NeighbourReport, NeighbourResult, PeerAck, RestartWait,
+};
+pub use message::{Message, MessageBody, NodeState};
+pub use names::{Generation, GroupId, LinkName, NameError, NodeName, Sequence, Uuid};
+pub use probe_schedule::{HostProbeChange, HostProbeProtocol, HostProbeSchedule};
+pub use settings::timing::{Timing, TimingError};
+pub use settings::{ClusterSettings, Failback, FormerReading, GroupSettings, RetryLimit};
+pub use status::{ClusterStatus, FollowStatus, LinkPartition, PeerProblem, UnknownLocation, WarmStatus};
+pub use time::Moment;
+pub use vote::{QuorumRecord, QuorumRule, QuorumSettings, StoreHead, ThirdVoter, Vote};

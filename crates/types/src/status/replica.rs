@@ -1,0 +1,45 @@
+//! The status of a group's replication.
+
+use crate::grant::GrantArbiter;
+use crate::names::NodeName;
+use crate::replication::DetailKind;
+use serde::{Deserialize, Serialize};
+
+/// The state of a group's primary and replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationStatus {
+    pub number: u64,
+    /// The node that holds the write grant, and so may run standalone.
+    pub right: Option<NodeName>,
+    pub arbiter: GrantArbiter,
+    /// The peer is reachable, and agrees on the term of the write grant.
+    pub agreed: bool,
+    /// The replica is in sync: both nodes have every committed write.
+    pub complete: bool,
+    pub behind_bytes: Option<u64>,
+    /// The reason why writes are blocked on this primary.
+    pub frozen: Option<String>,
+    /// The reason why this node cannot become the primary.
+    pub outdated: Option<String>,
+    /// The error of the replica script on this node.
+    pub trouble: Option<String>,
+    /// The messages of both nodes' replica scripts. The observer adds this and the following fields.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<NodeDetail>,
+    /// The script on this node reports that data are being replicated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub connected: bool,
+    /// A switchover to this node would be refused because of one of the details.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocked: bool,
+}
+
+/// One message of the replica script on a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeDetail {
+    pub node: NodeName,
+    pub kind: DetailKind,
+    pub text: String,
+    /// For a step on this node, the time since its last progress.
+    pub unchanged_ms: Option<u64>,
+}

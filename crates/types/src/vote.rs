@@ -1,0 +1,260 @@
+//! The quorum rules, and the votes that the nodes and the witness exchange in heartbeats (decision 42).
+//!
+//! A quorum has three voters: two nodes and a third voter, which is a witness or a third node. See `quorum.rs` for a
+//! node's decisions, and systole-wire for the encoding.
+
+use crate::names::NodeName;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::time::Duration;
+
+/// The quorum configuration of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumSettings {
+    #[serde(rename = "voice")]
+    pub voter: ThirdVoter,
+    /// A digest of the settings that all nodes must share to form a quorum: third voter, node names and timing.
+    pub digest: u32,
+    /// Whether this node supports [`Vote::extended`]. False only in recordings from older versions.
+    #[serde(default)]
+    pub extended: bool,
+}
+
+/// The voter that breaks the tie between two nodes.
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ThirdVoter {
+    /// There are three nodes.
+    Node,
+    /// A witness daemon, which answers heartbeats and runs no groups.
+    #[serde(rename = "machine")]
+    Daemon(NodeName),
+    /// A witness store, in which each name can be created only once. While the nodes are in contact, it is only polled
+    /// every `look_every`.
+    #[serde(rename = "folder")]
+    Store {
+        name: String,
+        look_every: Duration,
+        /// The period of the challenge that proves that both nodes use the same store.
+        #[serde(default)]
+        challenge_every: Duration,
+    },
+}
+
+/// This text is hashed into the configuration digests that nodes compare, so it must never change.
+impl fmt::Display for ThirdVoter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ThirdVoter::Node => f.write_str("the third node"),
+            ThirdVoter::Daemon(name) => write!(f, "the witness {name}"),
+            ThirdVoter::Store { name, .. } => write!(f, "the witness {name}"),
+        }
+    }
+}
+
+/// The quorum rule, which says when a failover is allowed and whether an active node needs a lease.
+///
+/// The nodes cycle through the four rules by incrementing a shared number. They are never more than one step apart, so
+/// no node follows `Pair` while another follows `Majority`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QuorumRule {
+    /// No quorum. An active node needs no lease, and a pair fails over on a timeout alone.
+    Pair,
+    /// The transition to `Majority`. An active node needs a lease from another node, and no failover is allowed.
+    Rising,
+    /// An active node needs a lease from any other voter, and a failover needs the third voter's consent.
+    Majority,
+    /// The transition back to `Pair`, with the same restrictions as `Rising`.
+    Falling,
+}
+
+impl QuorumRule {
+    /// The rule that a rule number stands for.
+    pub fn of(number: u64) -> QuorumRule {
+        [QuorumRule::Pair, QuorumRule::Rising, QuorumRule::Majority, QuorumRule::Falling][(number % 4) as usize]
+    }
+
+    /// The effective rule, given this node's rule number and the peer's. A node in transition follows a peer that is
+    /// one step away, so failover still works if that peer cannot persist its next step.
+    pub fn in_force(number: u64, peer: Option<u64>) -> QuorumRule {
+        match peer {
+            Some(peer) if QuorumRule::of(number).is_transition() && peer.abs_diff(number) == 1 => QuorumRule::of(peer),
+            _ => QuorumRule::of(number),
+        }
+    }
+
+    /// Whether a node must wait for its peer to acknowledge its rule number. Until then the peer may follow the
+    /// previous rule.
+    pub fn awaits_confirmation(number: u64, peer: u64) -> bool {
+        QuorumRule::of(number).is_transition() && peer == number
+    }
+
+    /// Whether this is a transition between `Pair` and `Majority`.
+    pub fn is_transition(self) -> bool {
+        matches!(self, QuorumRule::Rising | QuorumRule::Falling)
+    }
+
+    /// The next rule number, if a step is due. `lowest` and `highest` are the extremes that the other nodes announce.
+    pub fn step(number: u64, (lowest, highest): (u64, u64), third_works: bool) -> Option<u64> {
+        // Catch up in one jump: this node's state was lost or restored from a backup.
+        if highest > number + 1 {
+            return Some(highest);
+        }
+        let rests = match QuorumRule::of(number) {
+            QuorumRule::Pair => !third_works,
+            QuorumRule::Majority => third_works,
+            QuorumRule::Rising | QuorumRule::Falling => false,
+        };
+        (lowest >= number && (highest > number || !rests)).then_some(number + 1)
+    }
+
+    /// The start of the lease, given the latest renewals by a node and by the witness. `None` if no lease is needed.
+    pub fn lease_from<M: Ord>(self, by_node: M, by_witness: M) -> Option<M> {
+        match self {
+            QuorumRule::Pair => None,
+            QuorumRule::Majority => Some(by_node.max(by_witness)),
+            QuorumRule::Rising | QuorumRule::Falling => Some(by_node),
+        }
+    }
+
+    /// Whether a failover from an unreachable node is allowed. `seconded` means that the third voter consents.
+    pub fn allows_failover(self, seconded: bool) -> bool {
+        self == QuorumRule::Pair || self == QuorumRule::Majority && seconded
+    }
+}
+
+/// The quorum state that a node persists.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QuorumRecord {
+    /// The number of the rule.
+    pub number: u64,
+    /// The identity of the witness store that both nodes saw. Without it, an empty mount point would grant every
+    /// request.
+    #[serde(rename = "folder")]
+    pub store: Option<u32>,
+    /// The last remaining node, which this node promised at shutdown not to vote against (`quorum/last_node.rs`).
+    pub spares: Option<NodeIndex>,
+}
+
+impl QuorumRecord {
+    /// The state of a new node, or one that lost its disk. It assumes `Majority`, because the other nodes may follow
+    /// that rule.
+    pub const UNKNOWN: QuorumRecord = QuorumRecord { number: 2, store: None, spares: None };
+}
+
+/// A node's index in the sorted list of node names, which does not depend on their order in ha.cf.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct NodeIndex(pub u8);
+
+impl NodeIndex {
+    /// The index of `node` among `nodes`.
+    pub fn of(node: &NodeName, nodes: &[NodeName]) -> NodeIndex {
+        NodeIndex(nodes.iter().filter(|other| *other < node).fold(0, |seat, _| seat.saturating_add(1)))
+    }
+
+    pub fn bit(self) -> u8 {
+        1_u8.checked_shl(self.0.into()).unwrap_or(0)
+    }
+}
+
+/// A voter's quorum state. Every heartbeat repeats it in full, so a lost one does no harm.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Vote {
+    /// The sender's [`QuorumSettings::digest`].
+    pub third: u32,
+    /// The sender's rule number; see [`QuorumRule::of`].
+    pub number: u64,
+    /// Whether the sender can use the witness.
+    pub reaches: bool,
+    /// Whether the sender wants an immediate reply to this heartbeat.
+    pub asks: bool,
+    /// A bit mask, indexed by [`NodeIndex`], of the nodes whose heartbeats are overdue at the sender.
+    pub misses: u8,
+    /// Whether another node reports that the sender's heartbeats are overdue.
+    pub missed: bool,
+    #[serde(rename = "motion")]
+    pub exclusion_request: Option<ExclusionRequest>,
+    /// The node that the sender votes to exclude. It gets no lease from the sender, and its groups may fail over.
+    #[serde(rename = "out")]
+    pub excluded: Option<NodeIndex>,
+    /// The node that the sender has promised not to vote against; see [`QuorumRecord::spares`].
+    pub spares: Option<NodeIndex>,
+    /// How soon the sender removes its service addresses after losing both other voters. 0 means only when its lease
+    /// expires.
+    #[serde(rename = "backs_ms")]
+    pub withdrawal_ms: u32,
+    /// The latest known entry of the witness store. A witness daemon sends its own identity here.
+    #[serde(rename = "folder")]
+    pub store: Option<StoreHead>,
+    /// Whether the sender understands the fields below, honours `spares` in a pair, and follows `QuorumRule::in_force` during
+    /// a transition.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub extended: bool,
+    /// Whether the sender holds no group and receives nothing from other voters. It starts no group until its peers
+    /// have seen this flag cleared.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
+    /// Set by a witness daemon that cannot persist a write grant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub disk_failed: bool,
+    /// The newest value that the sender has written to the witness store. Heartbeat version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub challenge: Option<StoreChallenge>,
+    /// The sender's result for the newest challenge of its peer. Heartbeat version 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub response: Option<ChallengeResponse>,
+}
+
+/// A random value that one node has written to the witness store under a numbered name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StoreChallenge {
+    pub number: u64,
+    pub value: u32,
+}
+
+/// The peer's result for a [`StoreChallenge`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ChallengeResponse {
+    pub value: u32,
+    /// Whether the peer read the value back and, as required, failed to create the same name.
+    pub passed: bool,
+}
+
+impl Vote {
+    pub fn misses(&self, seat: NodeIndex) -> bool {
+        self.misses & seat.bit() != 0
+    }
+}
+
+/// A request to the third voter to exclude a node from the quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExclusionRequest {
+    pub against: NodeIndex,
+    pub cause: ExclusionCause,
+}
+
+/// The reason for a request to exclude a node.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExclusionCause {
+    /// Fast failure detection has declared the node dead before deadtime.
+    Sign,
+    /// The node has sent no heartbeat for deadtime.
+    Silence,
+    /// The sender already runs groups that failed over from the node. A restarted witness recovers its vote from this.
+    Taken,
+}
+
+/// The latest numbered entry in a witness store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct StoreHead {
+    /// The store's identity, chosen at random on first use.
+    #[serde(rename = "mark")]
+    pub identity: u32,
+    /// The entry's number, or 0 if the store has no entry yet.
+    pub number: u64,
+}
