@@ -1,6 +1,6 @@
 //! Replay protection across restarts: decides which messages may start a new incarnation of a peer.
 //!
-//! See window.rs for sequence numbers within one incarnation.
+//! See window/mod.rs for sequence numbers within one incarnation.
 
 use crate::cluster::Cluster;
 use crate::node::FAST_INTERVAL;

@@ -1,6 +1,6 @@
 //! Asks the third voter to exclude an unreachable node, and blocks the failover until it has.
 //!
-//! See ballot.rs and store_view.rs for the vote, and group/safety.rs for the other conditions of a failover.
+//! See ballot.rs and store_view.rs for the vote, and group/safety/mod.rs for the other conditions of a failover.
 
 use crate::cluster::Cluster;
 use crate::group::safety::StartBlocker;

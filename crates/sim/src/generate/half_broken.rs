@@ -1,4 +1,4 @@
-//! Generates clusters with a partly broken witness, fence device, service, state directory or link. See oracle/ready.rs
+//! Generates clusters with a partly broken witness, fence device, service, state directory or link. See oracle/ready/mod.rs
 //! for what they must survive.
 
 use super::witness::{self, lasting, plain_pair};

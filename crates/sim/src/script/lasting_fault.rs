@@ -1,4 +1,4 @@
-//! Lasting faults of links, nodes, agents and the witness. See actions.rs for their effects.
+//! Lasting faults of links, nodes, agents and the witness. See actions/mod.rs for their effects.
 
 /// A fault with a start and an end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

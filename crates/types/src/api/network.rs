@@ -1,6 +1,6 @@
 //! Network requests that the core sends to the hands process, and their results.
 //!
-//! See peer/signs.rs, group/arp.rs and `node/neighbours.rs` for when they are made.
+//! See peer/signs.rs, core/src/group/arp/mod.rs and `node/neighbours.rs` for when they are made.
 
 use crate::grant::GrantTerm;
 use crate::names::{GroupId, LinkName, NodeName};

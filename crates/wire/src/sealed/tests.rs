@@ -24,7 +24,7 @@ fn sealed(header: SealedHeader) -> Vec<u8> {
     seal(header, &whole().bytes(), &keys("ours")).unwrap()
 }
 
-/// Python's `hmac` and `cryptography` give these bytes by the description in sealed.rs.
+/// Python's `hmac` and `cryptography` give these bytes by the description in sealed/mod.rs.
 #[test]
 fn the_bytes_are_those_of_the_format() {
     assert_eq!(sender(&NodeName::new("Alpha").unwrap()), HEADER_OF_ALPHA.sender);

@@ -11,7 +11,7 @@ const SCRIPT: &str = "#!/bin/sh\nprintf '%s\\n===\\n' \"$HA_TEXT\" >>/var/notice
 /// How long a node waits for its peer to send a notification that both could send.
 const HEAD_START: Duration = Duration::from_secs(4);
 
-/// Installs the script that collects notifications, and shortens their delays. hands/src/notify/tests.rs has the real ones in virtual time.
+/// Installs the script that collects notifications, and shortens their delays. hands/src/notify/tests/mod.rs has the real ones in virtual time.
 pub fn collect_notifications(pair: &mut TestPair) {
     pair.write("rc.d/notice", SCRIPT, 0o755);
     pair.set_timer("notification-head-start", HEAD_START);

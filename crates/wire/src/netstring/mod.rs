@@ -1,4 +1,4 @@
-//! The netstring format, which Heartbeat uses for datagrams. Its inner signature covers the text rendering (text.rs).
+//! The netstring format, which Heartbeat uses for datagrams. Its inner signature covers the text rendering (text/mod.rs).
 
 use crate::frame::{FRAME_MAX, Frame};
 use crate::keys::{KeyRing, Signature};

@@ -281,7 +281,7 @@ fn wait(cluster: &Cluster, index: usize) -> Option<StartDelay> {
         PeerPresence::Dead(_) => cluster.clock.now,
         PeerPresence::Alive { .. } | PeerPresence::Left => return None,
     };
-    // Silence counts only after a link has had carrier for a deadtime (group/safety.rs).
+    // Silence counts only after a link has had carrier for a deadtime (group/safety/mod.rs).
     let listened = cluster.network.connected_since? + cluster.deadtime();
     let unblocked = cluster.port_blocked_until(peer).unwrap_or_default();
     Some(StartDelay::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened).max(unblocked))? })

@@ -1,6 +1,6 @@
 //! This node's view of one peer: its liveness, its links and its current incarnation.
 //!
-//! See group/placement.rs and group/safety.rs for the consequences for groups.
+//! See group/placement.rs and group/safety/mod.rs for the consequences for groups.
 
 mod candidate;
 mod conditions;

@@ -1,4 +1,4 @@
-//! Applies the actions of a script to the world. See script.rs for the list of actions.
+//! Applies the actions of a script to the world. See script/mod.rs for the list of actions.
 
 mod address_expiry;
 mod attack;

@@ -106,7 +106,7 @@ pub struct SimWorld {
     pub(crate) answers: Vec<RecordedResponses>,
     /// Disables the random first sequence number, to test that the oracle finds the consequences.
     pub(crate) fixed_first_sequence: bool,
-    /// The predetermined fates of the next frames in an exhaustive search (scope.rs).
+    /// The predetermined fates of the next frames in an exhaustive search (scope/mod.rs).
     pub(crate) fates: VecDeque<FrameFate>,
     pub(crate) keys: Arc<KeyRing>,
     pub(crate) wrong_keys: Arc<KeyRing>,

@@ -1,6 +1,6 @@
 //! The state of one resource group on this node.
 //!
-//! See placement.rs for where a group should run, and safety.rs for whether it may be started.
+//! See placement.rs for where a group should run, and safety/mod.rs for whether it may be started.
 
 mod addresses;
 mod arp;

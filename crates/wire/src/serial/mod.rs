@@ -1,4 +1,4 @@
-//! Finds frames in the byte stream of a serial link, despite noise and truncated frames. See text.rs for their format.
+//! Finds frames in the byte stream of a serial link, despite noise and truncated frames. See text/mod.rs for their format.
 
 use crate::frame::{FRAME_MAX, Frame};
 use crate::keys::KeyRing;

@@ -1,4 +1,4 @@
-//! The text format, used on serial links and in the datagrams of old Heartbeat versions. See serial.rs for finding
+//! The text format, used on serial links and in the datagrams of old Heartbeat versions. See serial/mod.rs for finding
 //! frames in a stream.
 
 use crate::frame::{AUTH, FRAME_MAX, FieldValue, Frame, NEWLINE_SUBSTITUTE};

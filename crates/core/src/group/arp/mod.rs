@@ -1,7 +1,7 @@
 //! Schedules the ARP probes that check whether another host has a group's service addresses.
 //!
 //! Probing starts when a peer is suspected, and the round ends about when the peer is declared dead, so it does not
-//! delay the failover. It continues for as long as a host answers. See safety.rs for how the result is used.
+//! delay the failover. It continues for as long as a host answers. See safety/mod.rs for how the result is used.
 
 pub(crate) mod state;
 

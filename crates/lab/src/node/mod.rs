@@ -135,7 +135,7 @@ impl LabNode {
         let serial = text(self.machine.serial.as_ref().map(SerialEnd::path));
         let program = text(self.machine.program.as_deref());
         let arguments = [self.name(), &text(Some(&root)), &text(Some(&disk)), &program, &serial];
-        let script = include_str!("node/init.sh");
+        let script = include_str!("init.sh");
         let namespace = Namespace::start(&self.room.stop, MACHINE, script, &arguments, &self.log("boot"))?;
         let port = self.room.switch.connect(&namespace, &self.card)?;
         if !self.plugged {

@@ -1,6 +1,6 @@
 //! A frame: an ordered list of named fields that fits both the netstring and the text format.
 //!
-//! See netstring.rs and text.rs for the encodings, and message.rs for the meaning of the fields.
+//! See netstring/mod.rs and text/mod.rs for the encodings, and message/mod.rs for the meaning of the fields.
 
 /// The maximum size of an encoded frame, in bytes.
 pub const FRAME_MAX: usize = 64 * 1024;

@@ -1,5 +1,5 @@
 //! Scripts: a cluster and the timed actions applied to it. Seeds, stories and rehearsals all produce actions as plain
-//! values, so that they can be printed and shrunk. See actions.rs for their effects.
+//! values, so that they can be printed and shrunk. See actions/mod.rs for their effects.
 
 mod error;
 mod faults;

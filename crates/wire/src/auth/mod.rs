@@ -1,6 +1,6 @@
 //! Heartbeat's three digests (CRC, HMAC-MD5, HMAC-SHA1) in their text form, and key derivation for encrypted frames.
 //!
-//! See keys.rs for key selection, and netstring.rs and text.rs for which bytes are signed.
+//! See keys/mod.rs for key selection, and netstring/mod.rs and text/mod.rs for which bytes are signed.
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;

@@ -1,6 +1,6 @@
 //! The encrypted format: a fixed header, then the content encrypted with ChaCha20-Poly1305 (RFC 8439).
 //!
-//! See sealed/content.rs for the content, and session.rs for the state kept between frames.
+//! See sealed/content.rs for the content, and session/mod.rs for the state kept between frames.
 //!
 //! | bytes | |
 //! | --- | --- |

@@ -1,6 +1,6 @@
 //! Measures a peer's heartbeat gaps and packet loss for fast failure detection.
 //!
-//! See fastdead.rs for the resulting timeout. The hands process persists seven days of statistics.
+//! See types/src/fastdead/mod.rs for the resulting timeout. The hands process persists seven days of statistics.
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Signs and verifies frames with the numbered keys of authkeys.
 //!
-//! See auth.rs for the digests. systole-config parses the file.
+//! See auth/mod.rs for the digests. systole-config parses the file.
 
 use crate::auth::{DigestMethod, DigestText, PreparedSecret, digest};
 use crate::reject::DecodeError;

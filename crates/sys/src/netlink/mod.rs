@@ -1,6 +1,6 @@
 //! Reads and changes interfaces, addresses and routes over a blocking rtnetlink socket, with batched requests.
 //!
-//! See `netlink/watch.rs` for kernel events, and `announce.rs` for gratuitous ARP.
+//! See `netlink/watch.rs` for kernel events, and `announce/mod.rs` for gratuitous ARP.
 
 mod address;
 mod encode;

@@ -10,7 +10,7 @@ use super::super::{ALONE, Throwaway, plug};
 use super::{PostgresNode, create_clusters, debian_version};
 use systole_lab::{Lab, StopSignal};
 
-const SCRIPT: &str = include_str!("../../../../../../packaging/resource.d/postgresql-replica");
+const SCRIPT: &str = include_str!("../../../../../../../packaging/resource.d/postgresql-replica");
 
 /// Runs a test on two unconfigured clusters of that version.
 fn with_version(version: u32, story: impl FnOnce(PostgresNode<'_>, PostgresNode<'_>)) {

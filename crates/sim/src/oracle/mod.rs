@@ -1,5 +1,5 @@
 //! The oracle, which checks invariants against the actual state and the frames actually delivered, not against what
-//! nodes believe. See run.rs for the liveness checks that need all faults repaired.
+//! nodes believe. See run/mod.rs for the liveness checks that need all faults repaired.
 
 mod beats;
 mod claims;
