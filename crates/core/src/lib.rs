@@ -14,6 +14,7 @@ pub mod peer;
 pub mod quorum;
 pub mod record;
 pub mod replica;
+mod small_map;
 
 pub use cluster::Cluster;
 pub use node::NodeIdentity;

@@ -11,7 +11,7 @@ extern crate systole_host;
 
 use std::process::ExitCode;
 
-pub mod ctl;
+pub mod commands;
 
 /// Runs the program that `argv[0]` names.
 pub fn main() -> ExitCode {
@@ -20,6 +20,6 @@ pub fn main() -> ExitCode {
     let name = std::path::Path::new(&name).file_name().and_then(|n| n.to_str()).unwrap_or("systole").to_owned();
     match name.as_str() {
         "systoled" => systoled::main(),
-        other => ctl::compat::by_name(other).unwrap_or(ctl::main)(),
+        other => commands::compat::by_name(other).unwrap_or(commands::main)(),
     }
 }

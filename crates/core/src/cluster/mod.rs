@@ -16,6 +16,7 @@ use crate::node::{
 use crate::peer::{Peer, PeerProtocol};
 use crate::quorum::QuorumState;
 use crate::replica::{GrantPersistence, LocalReplica};
+use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_guard::Guard;
@@ -26,7 +27,6 @@ use systole_types::message::NodeState;
 use systole_types::names::{Generation, GroupId, NodeName, Sequence};
 use systole_types::settings::ClusterSettings;
 use systole_types::time::Moment;
-use systole_types::util::small_map::SmallMap;
 use systole_types::vote::NodeIndex;
 
 /// One node's view of the cluster, and the state machine that makes its decisions.

@@ -1,5 +1,6 @@
 //! The state of this node's links and interfaces.
 
+use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +8,6 @@ use systole_types::api::network::ExternalHost;
 use systole_types::api::signals::PowerSignal;
 use systole_types::names::{LinkName, NodeName};
 use systole_types::time::Moment;
-use systole_types::util::small_map::SmallMap;
 
 /// Maximum number of unknown senders to report, so that a flood of names cannot fill the log or the memory.
 const STRANGERS_MAX: usize = 16;

@@ -4,7 +4,6 @@ pub(crate) mod commands;
 mod connectivity;
 mod crash_notice;
 mod incarnation;
-mod initial_sequence;
 mod lifecycle;
 mod link_changes;
 mod links;
@@ -22,8 +21,8 @@ pub(crate) mod sending;
 mod stalls;
 
 pub use incarnation::NodeIdentity;
+pub(crate) use incarnation::initial_sequence::before_first;
 pub(crate) use incarnation::{LifecycleStage, LocalIncarnation};
-pub(crate) use initial_sequence::before_first;
 pub(crate) use links::LocalNetwork;
 pub(crate) use maintenance::MaintenanceState;
 pub(crate) use pings::PingNodes;

@@ -2,13 +2,13 @@
 
 use crate::clock::CoreClock;
 use crate::peer::SilenceTimer;
+use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::names::NodeName;
 use systole_types::status::PingStatus;
 use systole_types::time::Moment;
 use systole_types::time::ms;
-use systole_types::util::small_map::SmallMap;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct PingNodes {

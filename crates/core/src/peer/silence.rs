@@ -3,13 +3,13 @@
 //! See detection.rs and signs.rs for when it is declared dead.
 
 use crate::clock::CoreClock;
+use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_types::api::network::HostCheckResult;
 use systole_types::names::{LinkName, Sequence};
 use systole_types::probe_schedule::HostProbeProtocol;
 use systole_types::time::Moment;
-use systole_types::util::small_map::SmallMap;
 
 /// The time since a peer's last message, excluding stalls during which this node could not receive.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -19,7 +19,6 @@ pub(crate) mod ready;
 mod reported_health;
 mod shutdown;
 mod split_brain;
-mod starts;
 
 pub use invariant::{Invariant, InvariantViolation};
 use numbers::SequenceMap;

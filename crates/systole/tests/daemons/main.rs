@@ -21,8 +21,6 @@ mod pair;
 mod postgresql;
 mod readiness;
 mod resources;
-mod sealed;
-mod stalls;
 mod support;
 mod upgrade;
 mod witness;

@@ -2,4 +2,3 @@
 
 pub mod backoff;
 pub mod repeat_filter;
-pub mod small_map;

@@ -19,7 +19,6 @@ mod numbering;
 mod operator;
 mod overtaken;
 mod quorum;
-mod renamed;
 mod services;
 mod warm;
 mod world;

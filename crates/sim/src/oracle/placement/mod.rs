@@ -7,5 +7,6 @@ mod leader;
 mod maintenance;
 pub(crate) mod manual;
 mod ping_nodes;
+mod starts;
 pub(crate) mod unserved;
 mod warm;

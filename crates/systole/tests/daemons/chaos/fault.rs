@@ -1,7 +1,7 @@
 //! The faults of the chaos test, and how to inject and repair each.
 
+use crate::failover::stalls::Dice;
 use crate::pair::{TestNode, TestPair, signal};
-use crate::stalls::Dice;
 use rustix::process::Signal;
 use std::fmt;
 use systole_lab::LabClient;

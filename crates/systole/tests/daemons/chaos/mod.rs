@@ -2,8 +2,8 @@
 //! chaos` runs it and prints the seed; `CHAOS_SEED=7` repeats a run.
 mod fault;
 
+use crate::failover::stalls::{Dice, number};
 use crate::pair::{MEDIA, TestNode, TestPair, pair_with};
-use crate::stalls::{Dice, number};
 use crate::witness::{THIRD, three};
 use fault::ChaosFault;
 use std::collections::BTreeMap;

@@ -9,4 +9,5 @@ pub(crate) mod filtered_heartbeats;
 mod host_probe;
 mod peers;
 mod ping_nodes;
+pub(crate) mod stalls;
 mod switch;

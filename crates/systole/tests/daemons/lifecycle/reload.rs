@@ -1,6 +1,6 @@
 //! `systole reload` under load: unchanged groups keep running, and an invalid configuration changes nothing.
+use crate::failover::stalls::number;
 use crate::pair::{HARESOURCES, TestPair, patient_pair, write};
-use crate::stalls::number;
 use std::time::Instant;
 use systole_lab::PairSide;
 

@@ -6,3 +6,4 @@ mod host_names;
 mod links;
 mod provider;
 mod reconcile;
+mod sealed;

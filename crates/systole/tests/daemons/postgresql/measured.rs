@@ -7,7 +7,7 @@ use super::fault::{DatabaseFault, DatabaseFaultKind, FaultTarget};
 use super::patroni::Patroni;
 use super::site::{ALPHA, BETA, DatabaseSite, THIRD, node_address};
 use super::systole::Systole;
-use crate::stalls::{Dice, number};
+use crate::failover::stalls::{Dice, number};
 use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};

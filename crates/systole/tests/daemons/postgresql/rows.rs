@@ -2,7 +2,7 @@
 //! two primaries or a lost commit.
 
 use super::session::SqlSession;
-use crate::stalls::number;
+use crate::failover::stalls::number;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -2,8 +2,8 @@
 
 use super::progress::{fill_state_directory, firewall, remove_firewall};
 use super::{THIRD, directories, says, split, three};
+use crate::failover::stalls::{Dice, number};
 use crate::pair::{TestNode, TestPair};
-use crate::stalls::{Dice, number};
 use std::time::{Duration, Instant};
 use systole_lab::{PairSide, TestPermit};
 

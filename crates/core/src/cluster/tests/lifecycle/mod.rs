@@ -2,6 +2,7 @@
 
 mod crashes;
 mod leftover;
+mod renamed;
 mod restart;
 mod shutdown;
 mod startup;

@@ -3,8 +3,8 @@
 mod administration;
 
 use super::site::{ALPHA, BETA, DatabaseSite, THIRD};
+use crate::failover::stalls::Dice;
 use crate::pair::signal;
-use crate::stalls::Dice;
 use administration::AdminAction;
 use rustix::process::Signal;
 use std::fmt;

@@ -1,0 +1,107 @@
+//! Checks the start of a group that another node actually holds. What the starting node could have known decides which
+//! invariant is violated: S1, S4, S5, S7 or S9.
+
+use super::unserved::ObservedFailedStops;
+use crate::oracle::{Invariant, InvariantOracle, LatestBeat, MessageNumber};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use systole_types::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
+
+impl InvariantOracle {
+    /// Records an authentic heartbeat of any age.
+    pub(crate) fn note_latest(&mut self, to: usize, from: usize, number: MessageNumber, beat: &Arc<Beat>) {
+        let latest = &mut self.latest[to][from];
+        latest.beat = Some(beat.clone());
+        if number > latest.number {
+            let blocked = beat.claims.iter().filter(|claim| claim.state == ClaimState::Blocked);
+            latest.number = number;
+            latest.blocked = blocked.map(|claim| claim.group).collect();
+        }
+    }
+
+    /// Clears a failed stop on `other` at an operator's word, until `other` reports it again. Returns whether there was
+    /// one.
+    pub(crate) fn vouches(&mut self, node: usize, other: usize, group: GroupId) -> bool {
+        if let Some(heard) = &mut self.heard[node][other] {
+            heard.claims.retain(|(id, state)| *id != group || *state != ClaimState::Blocked);
+        }
+        self.latest[node][other].blocked.remove(&group)
+    }
+
+    /// Records the state about a peer that a booting node reads from disk.
+    pub(crate) fn remembers(&mut self, node: usize, other: usize, known: &(Generation, Sequence, BTreeSet<GroupId>)) {
+        let (life, number, blocked) = known.clone();
+        self.watches[node].unstopped.insert(other, ObservedFailedStops::remembered(blocked.clone(), self.newest[node]));
+        self.latest[node][other] = LatestBeat { number: (life, number), blocked, beat: None };
+    }
+
+    /// Returns the node's own running time at the last fresh message from `other`.
+    pub(crate) fn last_heard_own(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().map(|heard| heard.own)
+    }
+
+    /// Returns the time at which the last fresh message from `other` was sent.
+    pub(crate) fn last_heard_said(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().and_then(|heard| self.said[other].get(heard.number).copied())
+    }
+
+    /// Returns for how long the node has received the current incarnation of `other`. This is its own running time,
+    /// because it learns nothing while stalled.
+    pub(crate) fn life_heard_for(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().map(|heard| heard.own.saturating_sub(heard.life_own))
+    }
+
+    /// Returns the world time at which the node last received a fresh message from `other`.
+    pub(crate) fn last_heard(&self, node: usize, other: usize) -> Option<u64> {
+        self.heard[node][other].as_ref().map(|heard| heard.at)
+    }
+
+    /// Does the newest heartbeat from `other` report a failed stop of the group? A replay of an undelivered heartbeat
+    /// counts too, unless `other` has since acknowledged a newer message of this node.
+    pub(crate) fn is_left(&self, node: usize, other: usize, group: GroupId) -> bool {
+        let unstopped = self.watches[node].unstopped.get(&other);
+        self.latest[node][other].blocked.contains(&group) && unstopped.is_none_or(|known| known.contains(group))
+    }
+
+    /// Checks a start on `node` of a group that `other` actually holds.
+    #[allow(clippy::too_many_arguments)]
+    pub(crate) fn started(
+        &mut self,
+        node: usize,
+        other: usize,
+        group: GroupId,
+        had_it: bool,
+        explained: bool,
+        (own, least): (u64, u64),
+        now: u64,
+        names: &(NodeName, NodeName),
+    ) {
+        // A node whose numbers have gone backwards is rejected as a replay until it is corrected.
+        if had_it || self.forgetful[other] {
+            return;
+        }
+        let heard = self.heard[node][other].as_ref();
+        // After a forged number far ahead, the genuine peer is rejected until it can be corrected. The node cannot know
+        // better.
+        if heard.is_none() && self.doubted[node][other] > self.newest[other] {
+            return;
+        }
+        let (me, holder) = names;
+        let state = heard.and_then(|h| h.claims.iter().find(|(id, _)| *id == group)).map(|(_, state)| *state);
+        let silent_ns = heard.map(|h| own.saturating_sub(h.own));
+        // Stalls are reported in whole milliseconds, rounded up.
+        let dead_ns = least.saturating_sub(5 * crate::clock::MS);
+        let rule = match (state, silent_ns) {
+            (Some(ClaimState::Blocked) | None, _) if self.is_left(node, other, group) => Invariant::S9,
+            (Some(state), Some(silent)) if state.is_held() && silent < dead_ns / 2 => Invariant::S4,
+            (Some(state), Some(silent)) if state.is_held() && silent < dead_ns => Invariant::S5,
+            (_, Some(silent)) if silent < dead_ns && !explained => Invariant::S7,
+            // `judge_vote` checks whether the node had quorum to act on the silence.
+            _ if explained => return,
+            _ => Invariant::S1,
+        };
+        let ms = silent_ns.map_or("never heard".into(), |ns| format!("last heard {} ms ago", ns / 1_000_000));
+        let what = format!("{me} starts {group}, which {holder} holds ({ms}, last claim {state:?})");
+        self.violate(rule, now, what);
+    }
+}

@@ -1,0 +1,82 @@
+//! The requests that commands send to the daemon, each with its response type and timeout.
+
+use crate::commands::status::StatusReport;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use systole_protocol::text::clean;
+use systole_protocol::{
+    ConfigComparison, ControlResponse, DeliveryReport, HandsRequest, NodeHistory, ProbedAddress, RequestKind,
+};
+use systole_types::{ClusterRequest, ClusterResponse, NodeName};
+
+/// A request to the daemon.
+pub trait ControlQuery {
+    type Answer;
+    /// The default timeout. The hands process waits 2 s for the heart process, so this only expires if it hangs itself.
+    const WITHIN: Duration = Duration::from_secs(5);
+    fn wanted(self) -> RequestKind;
+    fn read(told: ControlResponse) -> Option<Self::Answer>;
+    fn with_level(&self) -> bool {
+        false
+    }
+}
+
+/// Defines a query without parameters.
+macro_rules! query {
+    ($name:ident -> $answer:ty, $seconds:literal s, $wanted:expr, $read:expr $(, level: $level:literal)?) => {
+        pub struct $name;
+
+        impl ControlQuery for $name {
+            type Answer = $answer;
+            const WITHIN: Duration = Duration::from_secs($seconds);
+            fn wanted(self) -> RequestKind {
+                $wanted
+            }
+            fn read(told: ControlResponse) -> Option<$answer> {
+                Some(told).and_then($read)
+            }
+            $(fn with_level(&self) -> bool {
+                $level
+            })?
+        }
+    };
+}
+
+query!(StatusQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read);
+query!(StatusWithLevelQuery -> StatusReport, 5 s, RequestKind::Ask(ClusterRequest::Status), ExplainQuery::read, level: true);
+query!(ReadKeys -> String, 12 s, RequestKind::Want(HandsRequest::Keys), ClusterRequest::read);
+query!(Probes -> Vec<ProbedAddress>, 5 s, RequestKind::Want(HandsRequest::Probes), |told| told.probes);
+// These two are slow, because the peers send their data in many parts.
+query!(History -> BTreeMap<NodeName, NodeHistory>, 60 s, RequestKind::Want(HandsRequest::History), |told| told.history);
+query!(Compare -> ConfigComparison, 60 s, RequestKind::Compare(true), |told| told.compared);
+// Recipients are notified in parallel, with a timeout of 30 s each.
+query!(TestNotifications -> Vec<DeliveryReport>, 45 s, RequestKind::Want(HandsRequest::Notices), |told| told.notified);
+
+/// Requests the status and the latest decisions about each group.
+pub struct ExplainQuery {
+    pub level: bool,
+}
+
+impl ControlQuery for ExplainQuery {
+    type Answer = StatusReport;
+    fn wanted(self) -> RequestKind {
+        RequestKind::Explain(true)
+    }
+    fn read(told: ControlResponse) -> Option<StatusReport> {
+        StatusReport::of(told).ok()
+    }
+    fn with_level(&self) -> bool {
+        self.level
+    }
+}
+
+/// An operator's command. The response is a message, sent when the operation has finished.
+impl ControlQuery for ClusterRequest {
+    type Answer = String;
+    fn wanted(self) -> RequestKind {
+        RequestKind::Ask(self)
+    }
+    fn read(told: ControlResponse) -> Option<String> {
+        if let ClusterResponse::Done { said } = told.reply.answer { Some(clean(&said, 4096)) } else { None }
+    }
+}

@@ -1,0 +1,139 @@
+//! Starts the daemon as `heartbeat` did: checks the configuration, detaches, and reports the result. If a service
+//! manager knows the daemon, the start is delegated to it.
+
+use crate::commands::{check, compat};
+use std::fs::File;
+use std::io::{Read, Seek};
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, ExitCode, Stdio};
+use std::time::{Duration, Instant};
+use systole_config::{Diagnostic, Severity};
+use systole_host::config_files::{LoadOutcome, LoadedConfig, load};
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::{host_facts, running};
+use systole_host::paths::Paths;
+
+/// The internal option with which `heartbeat` runs itself to become the daemon.
+pub const DETACHED: &str = "--detached";
+/// Heartbeat's exit status for an invalid configuration.
+const BAD_CONFIGURATION: u8 = 6;
+/// The start timeout. A start only takes longer while the previous daemon is still stopping its services.
+const WITHIN: Duration = Duration::from_secs(60);
+const PACE: Duration = Duration::from_millis(50);
+
+/// Starts the daemon, unless it is already running.
+pub fn run(paths: &Paths, foreground: bool) -> ExitCode {
+    let LoadOutcome { found, files } = load(paths);
+    let runs = running::pid(&paths.run_dir);
+    match files {
+        Ok(LoadedConfig { instead: None, .. }) => {}
+        Ok(LoadedConfig { instead: Some(instead), .. }) if runs.is_none() => eprintln!("heartbeat: {instead}"),
+        _ => return report_invalid_configuration(&found, "Heartbeat not started: configuration error."),
+    }
+    if let Some(pid) = runs {
+        println!("heartbeat: already running [pid {pid}].");
+        return ExitCode::SUCCESS;
+    }
+    if foreground {
+        let error = systoled("human", paths).exec();
+        eprintln!("heartbeat: cannot start the daemon: {error}");
+        return ExitCode::from(1);
+    }
+    // Bypassing the service manager could start the daemon twice.
+    if let Some(manager) = ServiceManager::installed() {
+        return through(manager, "start");
+    }
+    match background().and_then(|(child, said)| ready(child, said, paths)) {
+        Ok(code) => code,
+        Err(error) => {
+            eprintln!("heartbeat: cannot start the daemon: {error}");
+            ExitCode::from(1)
+        }
+    }
+}
+
+/// Reads the configuration and prints its errors.
+///
+/// # Errors
+/// Returns the exit status, after printing `then`, if the configuration is invalid.
+pub fn check_configuration(paths: &Paths, then: &str) -> Result<(), ExitCode> {
+    let (sources, around) = host_facts::gather(paths);
+    let reading = systole_config::read(&sources, &around);
+    if reading.configuration.is_some() { Ok(()) } else { Err(report_invalid_configuration(&reading.diagnostics, then)) }
+}
+
+fn report_invalid_configuration(found: &[Diagnostic], then: &str) -> ExitCode {
+    for diagnostic in found.iter().filter(|d| d.severity >= Severity::Error) {
+        eprintln!("{}", systoled::diagnostics::render(diagnostic));
+    }
+    eprintln!("heartbeat: {then}{}", systole_host::config_files::offer_to_fix(found));
+    ExitCode::from(BAD_CONFIGURATION)
+}
+
+/// Builds a command that runs this executable as `systoled`. The real path is used, because it determines the process
+/// name.
+fn systoled(log: &str, paths: &Paths) -> Command {
+    let mut command = Command::new(std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into()));
+    command.arg0("systoled").args(["--log", log]);
+    if let Some(directory) = &paths.config_dir {
+        command.arg("--config-dir").arg(directory);
+    }
+    command
+}
+
+/// Runs in the child: leaves the terminal's session and executes the daemon.
+pub fn detached() -> ExitCode {
+    let error = match rustix::process::setsid() {
+        Ok(_) => systoled("syslog", &compat::paths()).current_dir("/").exec(),
+        Err(error) => error.into(),
+    };
+    eprintln!("heartbeat: cannot start the daemon: {error}");
+    ExitCode::from(1)
+}
+
+/// Spawns the child with its standard error in a memory file, because a pipe would break when this process exits.
+fn background() -> std::io::Result<(Child, File)> {
+    let said = File::from(rustix::fs::memfd_create("heartbeat-start", rustix::fs::MemfdFlags::CLOEXEC)?);
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("heartbeat").arg(DETACHED);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(said.try_clone()?);
+    Ok((command.spawn()?, said))
+}
+
+/// Waits until the daemon has inspected its resources, or has exited.
+fn ready(mut child: Child, mut said: File, paths: &Paths) -> std::io::Result<ExitCode> {
+    let until = Instant::now() + WITHIN;
+    loop {
+        if let Some(status) = child.try_wait()? {
+            let mut text = String::new();
+            said.rewind()?;
+            said.read_to_string(&mut text)?;
+            eprint!("{text}");
+            let code = status.code().and_then(|code| u8::try_from(code).ok()).filter(|code| *code != 0);
+            return Ok(ExitCode::from(code.unwrap_or(1)));
+        }
+        if compat::status(paths).is_ok_and(|status| status.hands) {
+            println!("heartbeat: started [pid {}].", child.id());
+            return Ok(ExitCode::SUCCESS);
+        }
+        if Instant::now() >= until {
+            let seconds = WITHIN.as_secs();
+            eprintln!("heartbeat: process {} runs, but is not ready after {seconds} s; its log says why", child.id());
+            return Ok(ExitCode::SUCCESS);
+        }
+        std::thread::sleep(PACE);
+    }
+}
+
+/// Delegates the action to the service manager, which waits for the result and reports errors.
+pub fn through(manager: ServiceManager, verb: &str) -> ExitCode {
+    let words @ [program, arguments @ ..] = manager.command(verb);
+    match Command::new(program).args(arguments).status() {
+        Ok(status) if status.success() => ExitCode::SUCCESS,
+        Ok(_) => ExitCode::from(1),
+        Err(error) => {
+            eprintln!("heartbeat: cannot run {}: {error}", words.join(" "));
+            ExitCode::from(1)
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! `hb_standby` and `hb_takeover`. Unlike Heartbeat's scripts, they wait for the result and print it.
+
+use super::{log_line, status};
+use crate::commands::client::ControlClient;
+use crate::commands::operate::switchover::outcome;
+use std::process::ExitCode;
+use std::time::Duration;
+use systole_protocol::text::clean;
+use systole_types::{ClusterRequest, GroupSelection};
+
+/// Longer than the three minutes after which the core reports a move as failed.
+const WITHIN: Duration = Duration::from_secs(200);
+
+/// Called as `hb_standby`.
+pub fn standby() -> ExitCode {
+    run("hb_standby", |which| ClusterRequest::Standby { which })
+}
+
+/// Called as `hb_takeover`.
+pub fn takeover() -> ExitCode {
+    run("hb_takeover", |which| ClusterRequest::Takeover { which })
+}
+
+fn run(tool: &str, ask: fn(GroupSelection) -> ClusterRequest) -> ExitCode {
+    let (word, which) = match word(&super::arguments()) {
+        Ok(found) => found,
+        Err(wrong) => {
+            if let Some(wrong) = wrong {
+                eprintln!("{tool}: wrong resources({}).", clean(&wrong, 200));
+            }
+            eprintln!("usage:\n{tool} [all|foreign|local|failback]");
+            return ExitCode::from(1);
+        }
+    };
+    let ask = ask(which);
+    // Fail early if the daemon is down or hangs, instead of waiting for the long timeout of a move.
+    if let Err(why) = status(&super::paths()) {
+        eprintln!("{tool}: {why}");
+        return ExitCode::from(1);
+    }
+    if matches!(ask, ClusterRequest::Standby { .. }) {
+        println!("{} Going standby [{word}].", log_line::stamp());
+    }
+    let (code, said) = outcome(ControlClient::of(&super::paths()).within(WITHIN).request(ask));
+    if code == 0 {
+        println!("{said}")
+    } else {
+        eprintln!("{tool}: {said}")
+    }
+    ExitCode::from(code.min(1))
+}
+
+/// Parses the group selector, which defaults to `all`.
+///
+/// # Errors
+/// Returns the invalid argument, or `None` if help was requested.
+fn word(arguments: &[String]) -> Result<(&'static str, GroupSelection), Option<String>> {
+    match arguments.first().map(String::as_str) {
+        None | Some("all") => Ok(("all", GroupSelection::All)),
+        Some("local") => Ok(("local", GroupSelection::Local)),
+        Some("foreign") => Ok(("foreign", GroupSelection::Foreign)),
+        Some("failback") => Ok(("failback", GroupSelection::Failback)),
+        Some("-h" | "--help") => Err(None),
+        Some(other) => Err(Some(other.to_owned())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn four_words_and_a_default() {
+        let word = |text: &str| word(&text.split_whitespace().map(str::to_owned).collect::<Vec<_>>());
+        assert_eq!(word(""), Ok(("all", GroupSelection::All)));
+        assert_eq!(word("local"), Ok(("local", GroupSelection::Local)));
+        assert_eq!(word("foreign"), Ok(("foreign", GroupSelection::Foreign)));
+        assert_eq!(word("failback"), Ok(("failback", GroupSelection::Failback)));
+        assert_eq!(word("ALL"), Err(Some("ALL".to_owned())));
+        assert_eq!(word("--help"), Err(None));
+    }
+}

@@ -1,0 +1,116 @@
+//! `systole history`: lists the events of all nodes in one sequence, each with its own node's timestamp.
+
+mod order;
+#[cfg(test)]
+mod tests;
+
+use crate::commands::client::{ClientError, ControlClient, History};
+use crate::commands::{output, terminal};
+use clap::Args;
+use order::MergedEvent;
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use systole_host::paths::Paths;
+use systole_protocol::NodeHistory;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
+use systole_protocol::time::LocalTimestamp;
+use systole_types::NodeName;
+
+/// Clock differences below this are not reported.
+const SAME_CLOCK_MS: u64 = 1000;
+const DEFAULT_EVENT_COUNT: usize = 40;
+/// Events less than this far apart belong to one incident.
+const INCIDENT_MS: u64 = 3000;
+
+/// Arguments of `systole history`.
+#[derive(Debug, Clone, Args)]
+pub struct HistoryArgs {
+    /// The number of recent events to show [default: 40, extended to the start of an incident]
+    #[arg(long, value_name = "LINES", value_parser = clap::value_parser!(u32).range(1..))]
+    last: Option<u32>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// The history of each node.
+pub type NodeHistories = BTreeMap<NodeName, NodeHistory>;
+
+/// `systole history`
+pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
+    let stories = match ControlClient::of(paths).request(History) {
+        Ok(stories) => stories,
+        Err(error @ (ClientError::Refused(_) | ClientError::Outdated)) => return output::fail(exit::REFUSED, error),
+        Err(error) => return output::fail(exit::NO_DAEMON, error),
+    };
+    let lines = newest(&stories, arguments.last);
+    let text = if arguments.json { object(&stories, &lines) } else { terminal::fit(&page(&stories, &lines)) };
+    output::print(&text, 0)
+}
+
+/// Returns the latest events in order. Without an explicit count, the list never starts in the middle of an incident.
+pub fn newest(stories: &NodeHistories, last: Option<u32>) -> Vec<MergedEvent<'_>> {
+    let mut lines = order::merge(stories);
+    let mut first = lines.len().saturating_sub(last.map_or(DEFAULT_EVENT_COUNT, |last| last as usize));
+    while last.is_none() && first > 0 && lines[first].ours_ms.abs_diff(lines[first - 1].ours_ms) < INCIDENT_MS {
+        first -= 1;
+    }
+    lines.split_off(first)
+}
+
+fn page(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
+    let width = stories.keys().map(|node| node.as_str().chars().count()).max().unwrap_or_default();
+    // Events ordered by timestamp are only marked if the clocks differ.
+    let differs =
+        |story| matches!(story, &NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS);
+    let clocks_differ = stories.values().any(differs);
+    let mut text = String::new();
+    let mut day = String::new();
+    for MergedEvent { node, entry, sure, .. } in lines {
+        let time = LocalTimestamp::at(entry.at_ms);
+        let today = time.date();
+        let clock = time.tenth();
+        if day != today {
+            let _ = writeln!(text, "{today}");
+            day = today;
+        }
+        let sign = if clocks_differ && !sure { '~' } else { ' ' };
+        let _ = writeln!(text, "{sign} {clock}  {:width$}  {}", node.as_str(), clean(&entry.text, 4000));
+    }
+    if lines.is_empty() {
+        text.push_str("no events yet\n");
+    }
+    if clocks_differ && lines.iter().any(|line| !line.sure) {
+        text.push_str("~ marks events whose order is estimated from the clocks of both nodes\n");
+    }
+    text.extend(remarks(stories).map(|remark| remark + "\n"));
+    text
+}
+
+/// Remarks on nodes whose history is missing, or whose clock differs.
+pub fn remarks(stories: &NodeHistories) -> impl Iterator<Item = String> {
+    stories.iter().filter_map(|(node, story)| match story {
+        NodeHistory::Unknown { why } => Some(format!("the events of {node} are missing: {}", clean(why, 1000))),
+        NodeHistory::Received { ahead_ms, .. } if ahead_ms.unsigned_abs() >= SAME_CLOCK_MS => {
+            let by = ahead_ms.unsigned_abs() / 1000;
+            let way = if *ahead_ms > 0 { "ahead of" } else { "behind" };
+            Some(format!("the clock of {node} is {by} s {way} ours"))
+        }
+        NodeHistory::Received { .. } => None,
+    })
+}
+
+/// Renders the JSON output. Keys may be added, but never changed or removed.
+fn object(stories: &NodeHistories, lines: &[MergedEvent<'_>]) -> String {
+    let node = |(node, story): (&NodeName, &NodeHistory)| match story {
+        NodeHistory::Received { ahead_ms, .. } => json!({ "node": node, "clock_ahead_ms": ahead_ms }),
+        NodeHistory::Unknown { why } => json!({ "node": node, "missing": why }),
+    };
+    let line = |line: &MergedEvent<'_>| json!({ "node": line.node, "at_ms": line.entry.at_ms, "text": line.entry.text, "order_known": line.sure });
+    let nodes: Vec<_> = stories.iter().map(node).collect();
+    let events: Vec<_> = lines.iter().map(line).collect();
+    serde_json::to_string_pretty(&json!({ "nodes": nodes, "events": events })).unwrap_or_default() + "\n"
+}

@@ -1,0 +1,177 @@
+//! `systole drill`: tests notifications on the live cluster, then moves each group to its standby and back.
+
+mod steps;
+
+use crate::commands::client::{ClientError, ControlClient, ExplainQuery};
+use crate::commands::output;
+use crate::commands::status::StatusReport;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use clap::Args;
+use std::io::{IsTerminal as _, Write as _};
+use std::process::ExitCode;
+use steps::{DrillRun, DrillStep};
+use systole_hands::control::drill::DrillJournal;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::{FindingKind, resolve_group};
+use systole_types::status::GroupStatus;
+use systole_types::{ClaimState, NodeName, NodeState};
+
+/// A group that moved within this time may be about to move again.
+const SETTLED_MS: u64 = 10_000;
+
+/// Arguments of `systole drill`.
+#[derive(Debug, Clone, Args)]
+pub struct DrillArgs {
+    /// A group's name, its service address, or a service unique to it [default: all groups]
+    group: Option<String>,
+    /// Only show what would be done
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation, or whether the test notification arrived
+    #[arg(long, short)]
+    yes: bool,
+}
+
+/// `systole drill`
+pub fn run(arguments: &DrillArgs, paths: &Paths) -> ExitCode {
+    match drill(arguments, paths) {
+        Ok(code) => ExitCode::from(code),
+        Err(error) if error.is::<StatusUnavailable>() => output::fail(exit::NO_DAEMON, error),
+        Err(error) => output::fail(exit::REFUSED, error),
+    }
+}
+
+/// The daemon's status could not be read. This error has its own exit status.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct StatusUnavailable(ClientError);
+
+fn drill(arguments: &DrillArgs, paths: &Paths) -> Result<u8> {
+    let mut seen = fetch_status(paths)?;
+    if !rustix::process::geteuid().is_root() && !arguments.dry_run {
+        bail!("refused: only root may run a drill; run this with sudo");
+    }
+    let mut drill = DrillRun::new(paths);
+    // First undo the move of an interrupted drill, even if this one is then refused.
+    let mut book = None;
+    if !arguments.dry_run {
+        let opened = DrillJournal::open(&paths.run_dir).context("refused: cannot open the drill's state file")?;
+        let mut opened = opened.context("refused: another drill is in progress")?;
+        if let Some(back) = opened.read() {
+            let name = seen
+                .status
+                .groups
+                .iter()
+                .find(|group| group.key == back.group)
+                .map_or(&*back.group, GroupStatus::label);
+            println!("an earlier drill was interrupted: moving {name} back to {}", back.node);
+            drill.go_back(&mut opened, &back, name)?;
+            seen = fetch_status(paths)?;
+        }
+        book = Some(opened);
+    }
+    let steps = plan(&seen, arguments.group.as_deref()).context("refused")?;
+    println!("The drill will take these steps, and leave every group where it is now:");
+    println!("  - send a test notification to every `#@ notify` recipient in ha.cf");
+    steps.iter().for_each(|step| println!("  - {step}"));
+    let Some(mut book) = book else { return Ok(0) };
+    if !arguments.yes && !agreed()? {
+        println!("cancelled; nothing was changed");
+        return Ok(exit::REFUSED);
+    }
+    let heard = drill.test_notifications().is_some_and(|sent| sent == 0 || arguments.yes || was_seen());
+    drill.begin().context("cannot set up signal handling")?;
+    steps.iter().try_for_each(|step| drill.there_and_back(&mut book, step))?;
+    let after = fetch_status(paths)?;
+    ensure!(
+        owners(&seen) == owners(&after),
+        "some groups are not back on their original node; see systole status and systole why"
+    );
+    println!("{}", if heard { "the drill passed" } else { "the switchovers passed, but the notification test failed" });
+    Ok(if heard { 0 } else { exit::REFUSED })
+}
+
+fn fetch_status(paths: &Paths) -> Result<StatusReport, StatusUnavailable> {
+    ControlClient::of(paths).request(ExplainQuery { level: false }).map_err(StatusUnavailable)
+}
+
+fn owners(seen: &StatusReport) -> Vec<(String, Vec<NodeName>)> {
+    seen.status.groups.iter().map(|group| (group.key.clone(), group.owners.clone())).collect()
+}
+
+/// Checks that the cluster is ready for a drill, and returns one step for each group.
+fn plan(seen: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
+    // The drill tests notifications itself, so a known delivery failure does not block it.
+    let mut tried = seen.clone();
+    tried.found.findings.retain(|finding| finding.about.kind != FindingKind::Notifications);
+    let troubles = tried.problems();
+    if let Some(trouble) = troubles.iter().find(|trouble| trouble.code > 0) {
+        return Err(anyhow!("a drill needs a healthy cluster: {}", trouble.text));
+    }
+    let status = &seen.status;
+    let other = status.nodes.iter().filter(|node| !node.me && node.state == NodeState::Active);
+    let other = match other.collect::<Vec<_>>()[..] {
+        [one] if one.systole == Some(true) => &one.name,
+        [one] => return Err(anyhow!("{} runs Heartbeat, which cannot move individual groups", one.name)),
+        _ => bail!("a drill needs exactly two online nodes"),
+    };
+    let keys: Vec<&str> = status.groups.iter().map(|group| group.key.as_str()).collect();
+    let key = wanted.map(|word| resolve_group(word, &keys, &seen.group_aliases));
+    // A group that follows a leader cannot be moved on request.
+    let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
+    let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
+    if chosen.is_empty() && key.is_none() {
+        bail!("every group follows a leader; switch the leader over instead, and the groups move with it");
+    }
+    if chosen.is_empty() {
+        let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();
+        return Err(anyhow!(
+            "no group is called {:?}; the groups are {}",
+            wanted.unwrap_or_default(),
+            names.join(", ")
+        ));
+    }
+    if let Some(group) = status.groups.iter().find(|group| {
+        matches!(group.here, ClaimState::Starting | ClaimState::Stopping | ClaimState::Want)
+            || group.since_ms < SETTLED_MS
+    }) {
+        return Err(anyhow!("{} has just moved or is about to; try again in ten seconds", group.label()));
+    }
+    let step = |group: &&GroupStatus| {
+        let home =
+            group.owners.first().with_context(|| format!("{} is not running on any node", group.label()))?.clone();
+        let to = if home == status.node { other.clone() } else { status.node.clone() };
+        Ok(DrillStep { group: group.key.clone(), name: group.label().to_owned(), from: home, to })
+    };
+    chosen.iter().map(step).collect()
+}
+
+fn agreed() -> Result<bool> {
+    if !std::io::stdin().is_terminal() {
+        bail!("refused: cannot ask for confirmation without a terminal; in a script, use: systole drill --yes");
+    }
+    Ok(confirm("Each service will be interrupted twice, for the duration of a switchover. Continue?"))
+}
+
+/// Asks the operator whether the notification arrived, because a mail or chat service may accept a message and drop it
+/// later.
+fn was_seen() -> bool {
+    let seen = confirm("Did every recipient receive the test notification?");
+    if !seen {
+        println!(
+            "for mail, check the spam folder and the mail log; for a chat service, specify its format: #@ \
+             notify teams=https://..."
+        );
+    }
+    seen
+}
+
+pub(crate) fn confirm(question: &str) -> bool {
+    print!("{question} [y/N] ");
+    let _ = std::io::stdout().flush();
+    let mut answer = String::new();
+    // End of input counts as no.
+    let _ = std::io::stdin().read_line(&mut answer);
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+}

@@ -1,0 +1,181 @@
+//! Runs the steps of a drill. Before each move, the original node is recorded so that an interrupted drill can be
+//! undone.
+
+use crate::commands::client::{ClientError, ControlClient, Probes, TestNotifications};
+use anyhow::{Context, Result, anyhow, bail};
+use std::fmt;
+use std::time::{Duration, Instant};
+use systole_hands::control::drill::{DrillJournal, DrillUndo};
+use systole_host::paths::Paths;
+use systole_protocol::text::{clean, quoted};
+use systole_protocol::{ProbeOutcome, ProbedAddress};
+use systole_sys::signals::{Signal, SignalPipe};
+use systole_types::{ClusterRequest, NodeName};
+
+/// A database may take minutes to start.
+const MOVES_WITHIN: Duration = Duration::from_secs(1200);
+/// How long the move back is retried, which covers a restart of the daemon.
+const BACK_WITHIN: Duration = Duration::from_secs(180);
+const AGAIN: Duration = Duration::from_secs(2);
+/// The timeout and the polling interval for the result of the service probe.
+const PROBED_WITHIN: Duration = Duration::from_secs(60);
+const PROBE_POLL: Duration = Duration::from_millis(200);
+
+/// The move of one group to its standby and back.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DrillStep {
+    pub group: String,
+    pub name: String,
+    pub from: NodeName,
+    pub to: NodeName,
+}
+
+impl fmt::Display for DrillStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DrillStep { name, from, to, .. } = self;
+        write!(f, "move {name} from {from} to {to} and back")
+    }
+}
+
+/// A running drill.
+pub struct DrillRun<'a> {
+    paths: &'a Paths,
+    /// While signals are caught, an interruption takes effect only after the group has moved back.
+    signals: Option<SignalPipe>,
+}
+
+impl DrillRun<'_> {
+    /// Creates a drill for the daemon in these directories.
+    pub fn new(paths: &Paths) -> DrillRun<'_> {
+        DrillRun { paths, signals: None }
+    }
+
+    /// Catches signals, so that the drill can only be interrupted between steps.
+    ///
+    /// # Errors
+    /// Fails if the signal descriptor cannot be created.
+    pub fn begin(&mut self) -> std::io::Result<()> {
+        self.signals = Some(SignalPipe::open(&[Signal::Interrupt, Signal::Terminate, Signal::HangUp])?);
+        Ok(())
+    }
+
+    /// Sends a test notification. Returns the number of recipients if all of them accepted it.
+    pub fn test_notifications(&self) -> Option<usize> {
+        let told = match ControlClient::of(self.paths).request(TestNotifications) {
+            Ok(told) => told,
+            Err(error) => {
+                println!("cannot test the notifications: {error}");
+                return None;
+            }
+        };
+        if told.is_empty() {
+            println!("no notifications are configured; add to ha.cf: #@ notify ADDRESS");
+        }
+        for one in &told {
+            match &one.why {
+                None => println!("the test notification was sent to {}", clean(&one.to, 300)),
+                Some(why) => {
+                    println!("the test notification did not reach {}: {}", clean(&one.to, 300), clean(why, 1000))
+                }
+            }
+        }
+        told.iter().all(|one| one.why.is_none()).then_some(told.len())
+    }
+
+    /// Moves a group to its standby, probes it there, and moves it back.
+    ///
+    /// # Errors
+    /// Fails if a move or the service probe fails, or the drill is interrupted.
+    pub fn there_and_back(&mut self, book: &mut DrillJournal, step: &DrillStep) -> Result<()> {
+        if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
+            bail!("interrupted; all groups are on their original nodes");
+        }
+        let back = DrillUndo { group: step.group.clone(), node: step.from.clone() };
+        book.write(&back).context("the group was not moved, because the drill's state file cannot be written")?;
+        let begun = Instant::now();
+        let went = self.ask(&step.group, &step.to, MOVES_WITHIN);
+        match &went {
+            Ok(()) => println!("{} runs on {}, after {:.1} s", step.name, step.to, begun.elapsed().as_secs_f64()),
+            Err(why) => println!("{} does not run on {}: {why}", step.name, step.to),
+        }
+        let went = went.and_then(|()| self.unreachable(step).map_or(Ok(()), |why| Err(anyhow!(why))));
+        self.go_back(book, &back, &step.name)?;
+        went.with_context(|| format!("{} could not serve {}", step.to, step.name))
+    }
+
+    /// Waits for the previously active node to probe the service. Returns the reason if the probe fails.
+    fn unreachable(&mut self, step: &DrillStep) -> Option<String> {
+        let mut deadline = Instant::now() + PROBED_WITHIN;
+        let mut refusal = None;
+        let outcome = |address: ProbedAddress| match address.active {
+            Some(node) if node == step.to => address.outcome,
+            _ => ProbeOutcome::Pending,
+        };
+        while Instant::now() < deadline {
+            if self.signals.as_mut().is_some_and(|signals| signals.next().is_some()) {
+                return Some("the drill was interrupted before the service probe had a result".to_owned());
+            }
+            // A daemon of an earlier version refuses the request.
+            let all = ControlClient::of(self.paths).request(Probes).unwrap_or_default();
+            match all.into_iter().filter(|address| address.group == step.group).map(outcome).max() {
+                None => {
+                    println!("{} is not probed from {}; test it from a client", step.name, step.from);
+                    return None;
+                }
+                Some(ProbeOutcome::Reachable) => {
+                    println!("{} reaches {} on {}", step.from, step.name, step.to);
+                    return None;
+                }
+                Some(ProbeOutcome::Unreachable(why)) => return Some(clean(&why, 1000)),
+                Some(ProbeOutcome::NotOpenYet(why)) => {
+                    deadline = Instant::now() + PROBED_WITHIN;
+                    refusal = Some(clean(&why, 1000));
+                }
+                // The daemon has counted the start as failed.
+                Some(ProbeOutcome::Pending) if refusal.is_some() => return refusal,
+                Some(ProbeOutcome::Pending) => {}
+            }
+            std::thread::sleep(PROBE_POLL);
+        }
+        Some(format!(
+            "the service probe had no result within {} s; on that node, run: systole why",
+            PROBED_WITHIN.as_secs()
+        ))
+    }
+
+    /// Moves a group back to its original node.
+    ///
+    /// # Errors
+    /// Fails if the group cannot move back. The record is then cleared, so that a much later daemon restart does not
+    /// move the group.
+    pub fn go_back(&mut self, book: &mut DrillJournal, back: &DrillUndo, name: &str) -> Result<()> {
+        let begun = Instant::now();
+        loop {
+            let why = match self.ask(&back.group, &back.node, MOVES_WITHIN) {
+                Ok(()) => break,
+                Err(why) => why,
+            };
+            if begun.elapsed() >= BACK_WITHIN {
+                let group = quoted(name);
+                let node = &back.node;
+                let _ = book.clear();
+                return Err(anyhow!(
+                    "cannot move {name} back to {node}: {why}; fix that, then run: systole move {group} {node}"
+                ));
+            }
+            std::thread::sleep(AGAIN);
+        }
+        println!("{name} is on {} again, after {:.1} s", back.node, begun.elapsed().as_secs_f64());
+        book.clear().context("cannot clear the drill's state file")
+    }
+
+    fn ask(&self, group: &str, node: &NodeName, within: Duration) -> Result<()> {
+        let ask = ClusterRequest::Move { group: group.to_owned(), node: node.clone() };
+        match ControlClient::of(self.paths).within(within).request(ask) {
+            Ok(_) => Ok(()),
+            Err(ClientError::Refused(why)) => Err(anyhow!(why)),
+            Err(ClientError::NoDaemon { .. }) => bail!("systoled is not running on this node"),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

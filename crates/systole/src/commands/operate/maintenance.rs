@@ -1,0 +1,172 @@
+//! `systole maintenance`: starts, ends or shows maintenance.
+
+use super::switchover::report;
+use crate::commands::client::{ControlClient, StatusQuery};
+use crate::commands::output::fail;
+use clap::{Args, ValueEnum};
+use std::process::ExitCode;
+use std::time::Duration;
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::health::maintenance::maintenance_problem;
+use systole_protocol::time::{clock, ms, span};
+use systole_sys::wait::wall_ms;
+use systole_types::{ClusterRequest, ClusterStatus};
+
+/// Leaves room for the two seconds that the peers have to confirm the request.
+const WITHIN: Duration = Duration::from_secs(10);
+
+/// Arguments of `systole maintenance`.
+#[derive(Debug, Clone, Args)]
+pub struct MaintenanceArgs {
+    /// Start or end maintenance [default: show the current state]
+    #[arg(value_enum, ignore_case = true, value_name = "on|off", hide_possible_values = true)]
+    what: Option<MaintenanceSwitch>,
+    /// With on: only these groups, each by name, service address, or a service unique to it [default: all groups]
+    #[arg(value_name = "GROUP")]
+    groups: Vec<String>,
+    /// With on: the duration, such as 90m, 1h30m or 3600 (seconds); at most 24h [default: 1h]
+    #[arg(long = "for", value_name = "TIME", value_parser = read_span)]
+    span: Option<Duration>,
+    /// With on: the reason, shown in the status and in notifications
+    #[arg(long, value_name = "TEXT")]
+    why: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum MaintenanceSwitch {
+    On,
+    Off,
+}
+
+/// `systole maintenance`
+pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
+    let MaintenanceArgs { what, groups, span, why } = arguments;
+    let more = !groups.is_empty() || span.is_some() || why.is_some();
+    match what {
+        Some(MaintenanceSwitch::On) => {
+            let for_ms = span.map(ms);
+            let why = why.as_deref().unwrap_or_default().trim().to_owned();
+            act(ClusterRequest::Maintain { groups: groups.clone(), for_ms, why }, paths)
+        }
+        Some(MaintenanceSwitch::Off) if more => {
+            fail(exit::REFUSED, "refused: `off` ends maintenance for all groups, and takes no further arguments")
+        }
+        Some(MaintenanceSwitch::Off) => act(ClusterRequest::EndMaintenance, paths),
+        None if more => fail(exit::REFUSED, "refused: these options require `on`: systole maintenance on"),
+        None => match ControlClient::of(paths).request(StatusQuery) {
+            Ok(seen) => report(Ok(describe(&seen.status))),
+            Err(error) => fail(exit::NO_DAEMON, error),
+        },
+    }
+}
+
+fn act(ask: ClusterRequest, paths: &Paths) -> ExitCode {
+    let client = ControlClient::of(paths).within(WITHIN);
+    let begins = matches!(ask, ClusterRequest::Maintain { .. });
+    match client.request(ask) {
+        Ok(said) => println!("{said}"),
+        failed => return report(failed),
+    }
+    if begins && let Some(maintenance) = client.request(StatusQuery).ok().and_then(|seen| seen.status.maintenance) {
+        println!("maintenance ends automatically at {}", clock(wall_ms(), maintenance.left_ms));
+    }
+    ExitCode::SUCCESS
+}
+
+/// Describes the current state of maintenance.
+fn describe(status: &ClusterStatus) -> String {
+    let (Some(maintenance), Some(trouble)) = (&status.maintenance, maintenance_problem(status)) else {
+        return "maintenance is off; to start it, run: systole maintenance on --for 1h".into();
+    };
+    format!("{}\nmaintenance ends automatically in {}", trouble.text, span(maintenance.left_ms))
+}
+
+/// Parses a duration such as `90m`, `1h30m`, `1 h` or `1.5h`. A bare number means seconds.
+fn read_span(text: &str) -> anyhow::Result<Duration> {
+    let bad = |what: &str| anyhow::anyhow!("{what}; write a duration as 90m, 1h30m or 3600 (seconds)");
+    let words: String = text.to_lowercase().chars().filter(|c| !c.is_whitespace()).collect();
+    let mut rest = words.as_str();
+    let mut sum = 0.0;
+    while !rest.is_empty() {
+        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
+        let (number, behind) = rest.split_at(end);
+        let number: f64 = number.parse().map_err(|_| bad("expected a number"))?;
+        let end = behind.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(behind.len());
+        let (unit, behind) = behind.split_at(end);
+        sum += number
+            * match unit {
+                "s" | "sec" | "secs" | "second" | "seconds" => 1.0,
+                // A number without a unit means seconds on its own, and minutes after another part, as in `1h30`.
+                "" if sum == 0.0 => 1.0,
+                "" => 60.0,
+                "m" | "min" | "mins" | "minute" | "minutes" => 60.0,
+                "h" | "hr" | "hrs" | "hour" | "hours" => 3600.0,
+                "d" | "day" | "days" => 86_400.0,
+                _ => return Err(bad(&format!("unknown unit '{unit}' (use s, m, h or d)"))),
+            };
+        rest = behind;
+    }
+    if words.is_empty() {
+        return Err(bad("the duration is empty"));
+    }
+    Duration::try_from_secs_f64(sum).map_err(|_| bad("the duration is too long"))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use systole_types::NodeName;
+
+    #[test]
+    fn times_are_read_as_they_are_meant() {
+        for (text, s) in [
+            ("90m", 5400),
+            ("1h30m", 5400),
+            ("1h30", 5400),
+            ("1 h", 3600),
+            ("1H", 3600),
+            ("1.5h", 5400),
+            ("3600", 3600),
+            ("3600s", 3600),
+            ("2 hours 5 min", 7500),
+            ("1d", 86_400),
+            ("0", 0),
+        ] {
+            assert_eq!(read_span(text).unwrap(), Duration::from_secs(s), "{text}");
+        }
+        for (text, word) in [
+            ("", "empty"),
+            ("soon", "expected a number"),
+            ("-1h", "expected a number"),
+            ("1 week", "unknown unit 'week'"),
+            ("h", "expected a number"),
+            ("1..2h", "expected a number"),
+            ("99999999999999999999999d", "too long"),
+        ] {
+            let why = read_span(text).unwrap_err().to_string();
+            assert!(why.contains(word) && why.contains("1h30m"), "{text}: {why}");
+        }
+    }
+
+    #[test]
+    fn description_includes_end_time_and_off_command() {
+        let mut status = systole_protocol::samples::status();
+        status.groups[0].name = Some("web".into());
+        assert!(describe(&status).contains("maintenance is off"));
+        let beta = NodeName::new("beta").unwrap();
+        let maintenance = systole_types::status::MaintenanceStatus {
+            left_ms: 5_400_000,
+            groups: vec![status.groups[0].key.clone()],
+            why: "new cable".into(),
+            unaware: vec![beta],
+        };
+        let text = describe(&ClusterStatus { maintenance: Some(maintenance), ..status });
+        for word in
+            ["maintenance of web until ", " (new cable): ", "beta has not confirmed", "maintenance off", "1 h 30 min"]
+        {
+            assert!(text.contains(word), "{word}: {text}");
+        }
+    }
+}

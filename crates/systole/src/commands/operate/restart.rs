@@ -1,0 +1,291 @@
+//! `systole restart` and `reload`: the daemon exits while its services keep running, and the next daemon reads the
+//! current configuration. See changes.rs for the preview of the changes.
+
+use super::changes;
+use super::switchover::report;
+use crate::commands::client::{ClientError, ControlClient, ReadKeys, StatusQuery};
+use crate::commands::directories;
+use crate::commands::output;
+use clap::Args;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::time::{Duration, Instant};
+use systole_config::unknown_fence_nodes;
+use systole_host::machine::manager::ServiceManager;
+use systole_host::machine::{host_facts, running};
+use systole_host::paths::Paths;
+use systole_host::state::accepted;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
+use systole_types::status::NodeStatus;
+use systole_types::{ClaimState, ClusterRequest, ClusterStatus, NodeName};
+use systoled::witness::configs::PairConfigs;
+
+/// The key file, which a running daemon can reload without a restart.
+const KEYS: &str = "authkeys";
+/// The daemon responds within two seconds, and exits within ten more.
+const GONE_WITHIN: Duration = Duration::from_secs(12);
+/// How long the peers wait for the new daemon by default.
+const BACK_WITHIN: Duration = Duration::from_secs(30);
+/// Time for a few heartbeats. Peers refuse their own restart until they have received one from the new daemon.
+const HEARD_WITHIN: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Arguments of `systole restart`.
+#[derive(Debug, Clone, Args)]
+pub struct RestartArgs {
+    /// How long the peers wait for the daemon before they take over; at most 60 and at most initdead [default: 30, or
+    /// initdead if less]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
+    within: Option<u32>,
+}
+
+/// Arguments of `systole reload`.
+#[derive(Debug, Clone, Args)]
+pub struct ReloadArgs {
+    /// Only show what would be started and stopped
+    #[arg(long)]
+    dry_run: bool,
+    /// Allow running services to be restarted
+    #[arg(long, conflicts_with = "dry_run")]
+    restart: bool,
+    /// Do not wait for the new daemon (for systemd, which starts it only after this command exits)
+    #[arg(long, conflicts_with = "dry_run")]
+    no_wait: bool,
+}
+
+/// The directories of the running daemon and of the next one.
+struct RestartPaths {
+    now: Paths,
+    next: Paths,
+}
+
+impl RestartPaths {
+    /// # Errors
+    /// Prints the reason and returns the exit status if no daemon is running, or the next one would not use
+    /// `--config-dir`.
+    fn of(paths: &Paths, only_say: bool) -> Result<RestartPaths, ExitCode> {
+        let now = directories::of_daemon(paths.clone());
+        // Report an unreachable daemon before any configuration problem.
+        if let (false, Err(error)) = (only_say, ControlClient::of(&now).reach()) {
+            return Err(report(Err(error)));
+        }
+        if running::pid(&now.run_dir).and_then(ServiceManager::of) != Some(ServiceManager::Systemd) {
+            return Ok(RestartPaths { next: now.clone(), now });
+        }
+        let next = directories::of_next(now.clone());
+        let reads = next.config();
+        let real = |path: &Path| std::fs::canonicalize(path).ok();
+        if real(&reads) == real(&now.config()) {
+            return Ok(RestartPaths { now, next });
+        }
+        let reads = reads.display();
+        if let Some(named) = &paths.config_dir {
+            let named = named.display();
+            return Err(refused(&format!(
+                "refused: the daemon reads its configuration from {reads}, not from {named}; copy the files \
+                 there first"
+            )));
+        }
+        println!("the new daemon will read its configuration from {reads}, as set in its systemd unit");
+        Ok(RestartPaths { now, next })
+    }
+}
+
+/// `systole restart`
+pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
+    let RestartPaths { now, next } = match RestartPaths::of(paths, false) {
+        Ok(change) => change,
+        Err(code) => return code,
+    };
+    // Ask the daemon whether it is a witness, because the configuration may have changed since it started.
+    if let Err(ClientError::Witness(_)) = ControlClient::of(&now).request(StatusQuery) {
+        return restart_witness(&now, &next);
+    }
+    match changes::of_restart(&next) {
+        Ok(work) => work.lines.iter().for_each(|line| println!("{line}")),
+        Err(why) => return output::fail(exit::REFUSED, why),
+    }
+    restart_daemon(arguments.within, true, &now)
+}
+
+/// Restarts a witness. It runs no groups, so no node has to wait for it. Its configuration is checked first, because it
+/// keeps no last valid copy.
+fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
+    // Other users cannot read authkeys, so the configuration would appear invalid.
+    if !rustix::process::geteuid().is_root() {
+        return refused("only root may restart this witness: run this with sudo");
+    }
+    let mut read = PairConfigs::below(next.config()).changes().into_iter();
+    if let Some((directory, _)) = read.find(|(_, duty)| matches!(duty, Some(Err(_)))) {
+        return refused(&format!(
+            "refused: the configuration in {} has errors, so this witness would stop serving that cluster; see \
+             systole check",
+            directory.display()
+        ));
+    }
+    let Some(manager) = running::pid(&now.run_dir).and_then(ServiceManager::of) else {
+        return refused("this witness is not run by a service manager; stop systoled and start it again manually");
+    };
+    let words @ [program, arguments @ ..] = manager.command("restart");
+    match Command::new(program).args(arguments).status() {
+        Ok(status) if status.success() => output::print("the witness was restarted; no group is affected\n", 0),
+        Ok(_) => refused(&format!("the witness could not be restarted; see: {}", manager.command("status").join(" "))),
+        Err(error) => refused(&format!("cannot run {}: {error}", words.join(" "))),
+    }
+}
+
+/// `systole reload`
+pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
+    let RestartPaths { now, next } = match RestartPaths::of(paths, arguments.dry_run) {
+        Ok(change) => change,
+        Err(code) => return code,
+    };
+    if systoled::witness::configs::is_witness_host(&next) {
+        println!("this machine is a witness, which reloads its configuration automatically");
+        return ExitCode::SUCCESS;
+    }
+    let work = match changes::of_restart(&next) {
+        Ok(work) => work,
+        Err(why) => return output::fail(exit::REFUSED, why),
+    };
+    if let Some(name) = new_unknown_fence_node(&now, &next) {
+        return refused(&format!(
+            "refused: a new fence line is for `{}`, which is not a node of this cluster. Nothing was changed; \
+             see systole check",
+            clean(&name, 100)
+        ));
+    }
+    let keys_alone = running::pid(&now.run_dir).is_some_and(|pid| running::changed_files(&next, pid) == [KEYS])
+        && running::uses_current_configuration(&next) == Some(true);
+    if keys_alone {
+        println!("only {KEYS} has changed; the daemon reloads it without a restart");
+    } else if work.lines.is_empty() {
+        println!("no service will be started or stopped");
+    }
+    work.lines.iter().for_each(|line| println!("{line}"));
+    if arguments.dry_run {
+        return ExitCode::SUCCESS;
+    }
+    if keys_alone {
+        return report(ControlClient::of(&now).request(ReadKeys));
+    }
+    if !work.interrupts.is_empty() && !arguments.restart {
+        if !is_standby_for(&work.interrupts, &now) {
+            return refused(
+                "refused: a running service would be restarted. Nothing was changed; to allow it, run: systole \
+                 reload --restart",
+            );
+        }
+        println!("this node is the standby for those groups, so nothing is restarted here");
+    }
+    let code = restart_daemon(None, !arguments.no_wait, &now);
+    if !arguments.no_wait {
+        warn_about_peers(&now);
+    }
+    code
+}
+
+/// Returns true if the daemon confirms that none of these groups runs here or is about to.
+fn is_standby_for(keys: &[String], paths: &Paths) -> bool {
+    let Ok(seen) = ControlClient::of(paths).request(StatusQuery) else { return false };
+    keys.iter().all(|key| seen.status.groups.iter().any(|group| group.key == *key && group.here == ClaimState::Idle))
+}
+
+/// Returns the unknown node name in a newly added fence line. Such lines that are already in use do not block a reload.
+fn new_unknown_fence_node(now: &Paths, next: &Paths) -> Option<String> {
+    let before = unknown_fence_nodes(&accepted::text(&now.state_dir, "ha.cf")?);
+    let after = unknown_fence_nodes(&host_facts::sources(next).ha_cf.ok()?.text);
+    let count = |names: &[String], name: &String| names.iter().filter(|other| *other == name).count();
+    after.iter().find(|name| count(&after, name) > count(&before, name)).cloned()
+}
+
+/// Reminds the operator of peers whose configuration differs.
+fn warn_about_peers(paths: &Paths) {
+    for node in nodes(paths).filter(|node| node.same_configuration == Some(false)) {
+        println!(
+            "{0} still uses a different configuration; copy this one there, then run on {0}: systole reload",
+            node.name
+        );
+    }
+}
+
+fn refused(why: &str) -> ExitCode {
+    output::fail(exit::REFUSED, why)
+}
+
+fn restart_daemon(within: Option<u32>, wait: bool, paths: &Paths) -> ExitCode {
+    let manager = running::pid(&paths.run_dir).and_then(ServiceManager::of);
+    let others = peers_receiving_us(paths);
+    let ask = ClusterRequest::Restart { within_ms: within.map(|s| u64::from(s) * 1000) };
+    let said = match ControlClient::of(paths).request(ask) {
+        Ok(said) => said,
+        failed => return report(failed),
+    };
+    println!("{}", exit_message(&said, manager));
+    // Wait for the exit, because a calling script may start a new daemon next.
+    wait_until(GONE_WITHIN, || !heart_lives(paths));
+    if !wait {
+        return ExitCode::SUCCESS;
+    }
+    let Some(manager) = manager else { return ExitCode::SUCCESS };
+    let within = within.map_or(BACK_WITHIN, |s| Duration::from_secs(s.into()));
+    if !wait_until(within, || is_daemon_ready(paths)) {
+        return refused(&format!(
+            "the daemon did not restart in time, so the peer will take over; see: {}",
+            manager.command("status").join(" ")
+        ));
+    }
+    wait_until(HEARD_WITHIN, || others.iter().all(|node| peers_receiving_us(paths).contains(node)));
+    println!("the daemon is running again");
+    ExitCode::SUCCESS
+}
+
+/// Returns the peers that receive this node's heartbeats.
+fn peers_receiving_us(paths: &Paths) -> Vec<NodeName> {
+    nodes(paths).filter(|node| node.hears_us == Some(true)).map(|node| node.name).collect()
+}
+
+/// Returns the status of all nodes, or nothing if the daemon does not respond.
+fn nodes(paths: &Paths) -> impl Iterator<Item = NodeStatus> {
+    ControlClient::of(paths).request(StatusQuery).into_iter().flat_map(|seen| seen.status.nodes)
+}
+
+/// Returns true once the new daemon responds and has inspected every group.
+fn is_daemon_ready(paths: &Paths) -> bool {
+    let looked = |status: &ClusterStatus| status.groups.iter().all(|group| group.here != ClaimState::Stopping);
+    ControlClient::of(paths).request(StatusQuery).is_ok_and(|seen| seen.status.hands && looked(&seen.status))
+}
+
+fn wait_until(within: Duration, condition: impl Fn() -> bool) -> bool {
+    let end = Instant::now() + within;
+    while Instant::now() < end {
+        if condition() {
+            return true;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    false
+}
+
+/// Returns true while a heart process holds its lock. That may already be the new daemon, so the caller's wait is
+/// limited.
+fn heart_lives(paths: &Paths) -> bool {
+    let Ok(file) = std::fs::OpenOptions::new().write(true).open(paths.run_dir.join("heart.lock")) else { return false };
+    rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockShared).is_err()
+}
+
+/// Adds advice to the daemon's response if no service manager will start the next daemon.
+fn exit_message(response: &str, manager: Option<ServiceManager>) -> String {
+    match manager {
+        Some(_) => response.to_owned(),
+        None => format!("{response}\nno service manager runs systoled here: start it again before that"),
+    }
+}
+
+#[cfg(test)]
+#[test]
+fn manual_start_is_advised_only_without_a_service_manager() {
+    assert_eq!(exit_message("exiting", Some(ServiceManager::Systemd)), "exiting");
+    assert!(exit_message("exiting", None).ends_with("start it again before that"));
+}

@@ -1,0 +1,268 @@
+//! `systole replica`, `systole outdate-peer`, and the warnings that replica scripts add to `systole check`.
+
+mod rebuild;
+mod remove;
+
+use super::witness;
+use crate::commands::client::{ClientError, ControlClient, StatusQuery};
+use crate::commands::output;
+use clap::{Args, Subcommand};
+use sha2::{Digest, Sha256};
+use std::process::ExitCode;
+use std::time::Duration;
+use systole_config::{AuthKeys, Configuration, Diagnostic, FileKind, ResourceGroup, Severity};
+use systole_drivers::agent::process::ProcessLock;
+use systole_drivers::agent::trusted;
+use systole_drivers::replica::verbs::ReplicaScript;
+use systole_host::machine::{host_facts, scripts};
+use systole_host::paths::Paths;
+use systole_protocol::exit;
+use systole_protocol::text::clean;
+use systole_types::{ClusterRequest, NodeName};
+
+/// DRBD's handler exit statuses for "peer is outdated" and "peer was fenced". Status 5, "peer is unreachable", is never
+/// returned, because it would let both sides of a partition write.
+const OUTDATED: u8 = 4;
+const FENCED: u8 = 7;
+/// Longer than the daemon's own timeout for this request.
+const HANDLER_WITHIN: Duration = Duration::from_secs(600);
+const CHECK_WITHIN: Duration = Duration::from_secs(10);
+
+/// Arguments of `systole replica`.
+#[derive(Debug, Args)]
+pub struct ReplicaArgs {
+    #[command(subcommand)]
+    command: ReplicaCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum ReplicaCommand {
+    /// Set up the witness and replication on this node. Run it first on the group's home node, which has the data, then
+    /// on the peer
+    Setup {
+        /// The replica's resource in haresources [default: all]
+        copy: Option<String>,
+    },
+    /// On the standby: replace its data with a new copy from the primary, and wait until it is in sync
+    Rebuild {
+        /// The replica's resource in haresources [default: the only one]
+        copy: Option<String>,
+    },
+    /// Take the data out of Systole's control. Stop systoled on the standby, then on the primary, then run this on both
+    Remove {
+        /// The replica's resource in haresources [default: the only one]
+        copy: Option<String>,
+        /// The node that keeps the writable data, if the write grant does not name one
+        #[arg(long, value_name = "NODE")]
+        primary: Option<String>,
+    },
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ReplicaError {
+    #[error("only root can set up or change a replica; run this with sudo")]
+    NotRoot,
+    #[error("the configuration has errors; run: systole check")]
+    Files,
+    #[error("haresources has no replica{0}; an example line is: NODE postgresql-replica 192.168.1.237")]
+    NoReplica(String),
+    #[error("haresources has several replicas; name one of them: {0}")]
+    Ambiguous(String),
+    #[error("the script of {word} does not support `{verb}`; use the service's own tools")]
+    Unsupported { word: String, verb: &'static str },
+    #[error("cannot run {program}: {error}")]
+    Spawn { program: String, error: std::io::Error },
+    #[error("{verb} of {word} failed, for the reason above")]
+    Script { word: String, verb: &'static str },
+    #[error("{0:#}")]
+    Witness(anyhow::Error),
+    #[error(transparent)]
+    Daemon(#[from] ClientError),
+    #[error("the running daemon does not know this replica; run: systole reload")]
+    NotLoaded,
+    #[error("this node is the primary; run this on the standby, or switch over first: systole standby")]
+    IsPrimary,
+    #[error("the peer does not run the group, so there is no primary to copy from; see systole status")]
+    NoPrimary,
+    #[error("cannot rebuild a replica during maintenance; first run: systole maintenance off")]
+    Maintenance,
+    #[error("the rebuild is failing: {0}. The daemon keeps trying; see systole status")]
+    RebuildFails(String),
+    #[error("systoled runs here; stop it on the standby, then on the primary: systemctl stop systoled")]
+    DaemonRuns,
+    #[error(
+        "the saved state of this node does not say which node has every commit. Run this on the peer first. If \
+         it cannot tell either, name the node that was the primary last, on both: systole replica remove \
+         --primary NODE"
+    )]
+    NoGrant,
+    #[error("{0} has the write grant, so the other node may lack commits; to keep the data there, switch over first")]
+    GrantIsElsewhere(NodeName),
+    #[error("ha.cf has no node `{0}`")]
+    NoSuchNode(String),
+}
+
+/// One replica of haresources.
+struct ConfiguredReplica<'a> {
+    group: &'a ResourceGroup,
+    script: ReplicaScript,
+}
+
+/// Runs `systole replica`.
+pub fn run(ReplicaArgs { command }: &ReplicaArgs, paths: &Paths) -> ExitCode {
+    execute(command, paths).map_or_else(|error| output::fail(exit::REFUSED, error.to_string()), |()| ExitCode::SUCCESS)
+}
+
+fn execute(command: &ReplicaCommand, paths: &Paths) -> Result<(), ReplicaError> {
+    if !rustix::process::geteuid().is_root() {
+        return Err(ReplicaError::NotRoot);
+    }
+    let (sources, around) = host_facts::gather(paths);
+    let reading = systole_config::read(&sources, &around);
+    let (configuration, keys) = reading.configuration.zip(reading.authkeys).ok_or(ReplicaError::Files)?;
+    let (ReplicaCommand::Setup { copy } | ReplicaCommand::Rebuild { copy } | ReplicaCommand::Remove { copy, .. }) =
+        command;
+    let replicas = select(&configuration, copy.as_deref())?;
+    let secret = secret(&keys);
+    match command {
+        ReplicaCommand::Setup { .. } => setup(&replicas, &configuration, &secret, paths),
+        ReplicaCommand::Rebuild { .. } => rebuild::run(only(&replicas, "rebuild")?, &secret, paths),
+        ReplicaCommand::Remove { primary, .. } => {
+            remove::run(only(&replicas, "remove")?, &configuration.core, primary.as_deref(), &secret, paths)
+        }
+    }
+}
+
+fn all(configuration: &Configuration) -> impl Iterator<Item = ConfiguredReplica<'_>> {
+    let of_group =
+        |group| ReplicaScript::of(group, configuration).map(move |script| ConfiguredReplica { group, script });
+    configuration.groups.iter().flat_map(of_group)
+}
+
+fn select<'a>(
+    configuration: &'a Configuration,
+    word: Option<&str>,
+) -> Result<Vec<ConfiguredReplica<'a>>, ReplicaError> {
+    let meant = |replica: &ConfiguredReplica| word.is_none_or(|word| replica.script.word.eq_ignore_ascii_case(word));
+    let replicas: Vec<_> = all(configuration).filter(meant).collect();
+    if replicas.is_empty() {
+        return Err(ReplicaError::NoReplica(word.map(|word| format!(" `{}`", clean(word, 200))).unwrap_or_default()));
+    }
+    Ok(replicas)
+}
+
+/// Returns the single selected replica, if its script supports protocol 2. Other scripts might report success for an
+/// unknown verb.
+fn only<'a>(
+    replicas: &'a [ConfiguredReplica<'a>],
+    verb: &'static str,
+) -> Result<&'a ConfiguredReplica<'a>, ReplicaError> {
+    match replicas {
+        [one] if scripts::has_protocol_2(&one.script.path) => Ok(one),
+        [one] => Err(ReplicaError::Unsupported { word: one.script.word.clone(), verb }),
+        several => {
+            let words: Vec<_> = several.iter().map(|replica| replica.script.word.as_str()).collect();
+            Err(ReplicaError::Ambiguous(words.join(", ")))
+        }
+    }
+}
+
+impl ConfiguredReplica<'_> {
+    /// Runs a verb on this terminal, without a timeout.
+    fn run(&self, verb: &'static str, variables: &[(&str, &str)]) -> Result<(), ReplicaError> {
+        let call = self.script.call(verb, None, Duration::ZERO);
+        let mut command = std::process::Command::new(&call.program);
+        command
+            .args(call.arguments)
+            .env_clear()
+            .envs(call.environment)
+            .envs(variables.iter().copied())
+            .current_dir("/");
+        match trusted(&call.program).and_then(|()| command.status()) {
+            Ok(status) if status.success() => Ok(()),
+            Ok(_) => Err(ReplicaError::Script { word: self.script.word.clone(), verb }),
+            Err(error) => Err(ReplicaError::Spawn { program: call.program.display().to_string(), error }),
+        }
+    }
+
+    /// Runs the script's `check` verb and returns its output as paragraphs of lines.
+    fn check(&self) -> Vec<Vec<String>> {
+        let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
+        let ended = runtime.block_on(self.script.call("check", None, CHECK_WITHIN).run(&ProcessLock::default()));
+        // The verb is optional, and some scripts exit with 1 when they find a problem.
+        let ended = ended.ok().filter(|ended| matches!(ended.status.code(), Some(0 | 1)));
+        let said = ended.map(|ended| ended.output.text()).unwrap_or_default();
+        let lines = |paragraph: &str| -> Vec<String> {
+            paragraph.lines().filter(|line| !line.trim().is_empty()).map(|line| clean(line, 500)).collect()
+        };
+        said.split("\n\n").map(lines).filter(|lines| !lines.is_empty()).collect()
+    }
+}
+
+fn setup(
+    replicas: &[ConfiguredReplica],
+    configuration: &Configuration,
+    secret: &str,
+    paths: &Paths,
+) -> Result<(), ReplicaError> {
+    // Set up the witness first, so that a broken one is noticed before any data is touched.
+    if configuration.witness.is_some() {
+        println!("{}", witness::set_up(paths).map_err(ReplicaError::Witness)?);
+    }
+    for replica in replicas {
+        replica.run("setup", &[("HA_SECRET", secret)])?;
+        for lines in replica.check() {
+            println!("warning: {}", lines.join("\n  "));
+        }
+    }
+    Ok(())
+}
+
+/// Derives a secret that is the same on both nodes and does not reveal the key.
+fn secret(keys: &AuthKeys) -> String {
+    let key = keys.active_key().map(|key| key.secret()).filter(|secret| !secret.is_empty());
+    let digest = key.map(|key| Sha256::new().chain_update(b"systole copy setup\0").chain_update(key).finalize());
+    digest.iter().flatten().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Runs DRBD's `fence-peer` handler. DRBD suspends writes until it returns.
+pub fn outdate_peer(paths: &Paths) -> ExitCode {
+    let Ok(resource) = std::env::var("DRBD_RESOURCE") else {
+        return output::fail(
+            exit::REFUSED,
+            "DRBD_RESOURCE is not set: this command is meant to be run by DRBD, as the fence-peer handler of \
+             drbd.conf",
+        );
+    };
+    let client = ControlClient::of(paths).within(HANDLER_WITHIN);
+    let ask = |script: &str| client.request(ClusterRequest::Outdate { group: format!("{script}::{resource}") });
+    if let Err(error) = ask("drbd").or_else(|error| ask("drbddisk").map_err(|_| error)) {
+        return output::fail(
+            exit::REFUSED,
+            format!("{} may not continue without its replica: {error}", clean(&resource, 100)),
+        );
+    }
+    let copies =
+        client.request(StatusQuery).into_iter().flat_map(|seen| seen.status.groups).filter_map(|group| group.replica);
+    ExitCode::from(if copies.map(|copy| copy.agreed).reduce(|one, other| one && other) == Some(true) {
+        OUTDATED
+    } else {
+        FENCED
+    })
+}
+
+/// Returns one warning for each problem that a replica script reports on this node.
+pub fn findings(configuration: &Configuration) -> Vec<Diagnostic> {
+    let path = configuration.directory.join("haresources");
+    let mut found = Vec::new();
+    for replica in all(configuration) {
+        for mut lines in replica.check().into_iter().map(Vec::into_iter) {
+            let Some(message) = lines.next().map(|first| format!("`{}`: {first}", replica.script.word)) else {
+                continue;
+            };
+            let finding = Diagnostic::of_file(Severity::Warning, "copy", FileKind::Haresources, &path, message);
+            found.push(lines.fold(finding, Diagnostic::note));
+        }
+    }
+    found
+}

@@ -1,0 +1,52 @@
+//! `systole replica remove`: determines which node has every commit, then runs the script's `remove` verb.
+//!
+//! The record of the write grant is kept: the witness remembers its term numbers, so a later setup must not restart
+//! them at 1.
+
+use super::{ConfiguredReplica, ReplicaError};
+use crate::commands::client::{ClientError, ControlClient};
+use systole_host::paths::Paths;
+use systole_host::state::grants;
+use systole_protocol::text::clean;
+use systole_types::grant::WriteGrant;
+use systole_types::vote::NodeIndex;
+use systole_types::{ClusterSettings, NodeName};
+
+pub(super) fn run(
+    replica: &ConfiguredReplica,
+    settings: &ClusterSettings,
+    named: Option<&str>,
+    secret: &str,
+    paths: &Paths,
+) -> Result<(), ReplicaError> {
+    match ControlClient::of(paths).reach() {
+        Ok(()) => return Err(ReplicaError::DaemonRuns),
+        Err(ClientError::NoDaemon { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let node = |name: &str| {
+        let found = settings.nodes.iter().find(|node| node.as_str().eq_ignore_ascii_case(name));
+        found.ok_or_else(|| ReplicaError::NoSuchNode(clean(name, 100)))
+    };
+    let primary = match (grant_holder(replica, settings, paths), named.map(node).transpose()?) {
+        (Some(holder), Some(named)) if holder != named => return Err(ReplicaError::GrantIsElsewhere(holder.clone())),
+        (holder, named) => holder.or(named).ok_or(ReplicaError::NoGrant)?,
+    };
+    let current = if *primary == settings.me { "yes" } else { "no" };
+    replica.run("remove", &[("HA_SECRET", secret), ("HA_CURRENT", current)])?;
+    println!(
+        "The current data are on {primary}. If not done yet, run on the other node: systole replica remove --primary {primary}"
+    );
+    println!(
+        "Before you start systoled again, delete {} from haresources on both nodes, or set it up again.",
+        replica.script.word
+    );
+    Ok(())
+}
+
+fn grant_holder<'a>(replica: &ConfiguredReplica, settings: &'a ClusterSettings, paths: &Paths) -> Option<&'a NodeName> {
+    let copy = settings.groups.iter().find(|group| group.id == replica.group.id)?.replica?;
+    let records = grants::records(&std::fs::read(paths.state_dir.join(grants::RIGHTS)).ok()?)?;
+    let right = records.get(&copy.id)?.term.grant;
+    settings.nodes.iter().find(|node| right == WriteGrant::Of(NodeIndex::of(node, &settings.nodes)))
+}

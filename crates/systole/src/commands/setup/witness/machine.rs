@@ -1,0 +1,94 @@
+//! `systole status` and `systole check` on a witness machine.
+
+use crate::commands::output;
+use serde_json::json;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use systole_config::{Diagnostic, WitnessedCluster};
+use systole_host::paths::Paths;
+use systole_protocol::WitnessedPairStatus;
+use systole_protocol::exit;
+use systole_protocol::health::{self, quorum};
+use systole_protocol::text::clean;
+use systole_protocol::time::span;
+use systole_types::status::WitnessedNode;
+use systoled::witness::configs::PairConfigs;
+
+/// A node counts as unreachable after this time, which exceeds any usual heartbeat interval.
+const SILENT_MS: u64 = 10_000;
+
+/// Prints the status. Exits with 1 if a configuration is invalid, or a node is unreachable or excluded.
+pub fn status(pairs: &[WitnessedPairStatus], json: bool) -> ExitCode {
+    let heard = |node: &WitnessedNode| !node.out && node.last_beat_ms.is_some_and(|ms| ms < SILENT_MS);
+    let fine = !pairs.is_empty() && pairs.iter().all(|pair| pair.trouble.is_none() && pair.nodes.iter().all(heard));
+    let code = if fine { 0 } else { exit::DEGRADED };
+    if json {
+        return output::print(
+            &format!("{:#}\n", json!({ "verdict": health::json_verdict(code), "exit": code, "witnessing": pairs })),
+            code,
+        );
+    }
+    let mut text = format!("This machine is a witness: {}\n", if fine { "it sees every node" } else { "degraded" });
+    for WitnessedPairStatus { directory, nodes, trouble, .. } in pairs {
+        let _ = writeln!(text, "\n{}", directory.display());
+        text.extend(trouble.iter().map(|why| format!("  ! {}; for details, run: systole check\n", clean(why, 1000))));
+        text.extend(nodes.iter().map(node));
+    }
+    output::print(&text, code)
+}
+
+fn node(WitnessedNode { node, last_beat_ms, rule, out }: &WitnessedNode) -> String {
+    let heard = match last_beat_ms.zip(*rule) {
+        Some((ms, rule)) => format!("last heartbeat {} ago; quorum on that node: {}", span(ms), quorum::rule(rule)),
+        None => "never seen; check that it has the same configuration, and that the UDP port is open here".to_owned(),
+    };
+    format!("  {node}  {}{heard}\n", if *out { "excluded from the quorum; " } else { "" })
+}
+
+/// Checks the configuration of each cluster. Exits with 2 if there are errors.
+pub fn check(paths: &Paths, json: bool, render: fn(&Diagnostic) -> String) -> ExitCode {
+    let mut text = String::new();
+    let mut errors = 0;
+    let mut duties = Vec::<WitnessedCluster>::new();
+    for (directory, read) in PairConfigs::below(paths.config()).changes() {
+        match read {
+            Some(Ok(duty)) if duties.iter().any(|other| other.conflicts_with(&duty)) => {
+                errors += 1;
+                let message = format!(
+                    "{}: another cluster has the same key and node names; generate a new key with: systole keygen",
+                    directory.display()
+                );
+                let _ = writeln!(
+                    text,
+                    "{}",
+                    if json { json!({ "severity": "error", "message": message }).to_string() } else { message }
+                );
+            }
+            Some(Ok(duty)) => duties.push(duty),
+            Some(Err(found)) => {
+                errors += found.len();
+                text.extend(
+                    found.iter().map(|error| if json { format!("{}\n", json!(error)) } else { render(error) + "\n\n" }),
+                );
+            }
+            None => {}
+        }
+    }
+    if json {
+        let pairs: Vec<_> =
+            duties.iter().map(|duty| json!({ "name": duty.name, "nodes": duty.nodes, "port": duty.port })).collect();
+        let _ = writeln!(
+            text,
+            "{}",
+            json!({ "summary": { "errors": errors, "warnings": 0, "notes": 0, "witnessing": pairs } })
+        );
+    } else {
+        for WitnessedCluster { name, nodes: [one, other], port, .. } in &duties {
+            let _ = writeln!(
+                text,
+                "This machine is {name}, the witness of {one} and {other}. It answers on UDP port {port}, and runs no service."
+            );
+        }
+    }
+    output::print(&text, if errors > 0 { 2 } else { 0 })
+}

@@ -1,0 +1,86 @@
+//! Caches the view for all open pages, so that the load on the daemon and its peer does not grow with their number.
+
+use super::node_links::{self, NodePageLink};
+use super::{snapshot, view};
+use crate::commands::client::{ControlClient, History};
+use crate::commands::inspect::history::NodeHistories;
+use crate::commands::status::StatusReport;
+use hyper::body::Bytes;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::time::Duration;
+use systole_host::paths::Paths;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{Instant, timeout};
+
+/// A view is shared for this long.
+const FRESH: Duration = Duration::from_millis(250);
+/// The minimum and maximum refresh intervals of slow data. The peer rate-limits history requests.
+const SOONEST: Duration = Duration::from_secs(5);
+const LATEST: Duration = Duration::from_secs(30);
+/// How long a view waits for slow data before it uses the previous value.
+const GRACE: Duration = Duration::from_millis(50);
+
+/// The latest view, and the slow data that it is built from.
+#[derive(Debug, Default)]
+pub struct ViewCache {
+    view: Option<(Instant, Bytes)>,
+    stories: BackgroundValue<NodeHistories>,
+    others: BackgroundValue<Vec<NodePageLink>>,
+}
+
+impl ViewCache {
+    /// Returns the cached view if it is recent enough.
+    pub fn fresh(&self) -> Option<Bytes> {
+        self.view.as_ref().filter(|(made, _)| made.elapsed() < FRESH).map(|(_, view)| view.clone())
+    }
+
+    /// Builds and caches the view for a new status.
+    pub async fn renew(
+        &mut self,
+        seen: Result<StatusReport, snapshot::StatusError>,
+        paths: &Paths,
+        places: &[SocketAddr],
+    ) -> Bytes {
+        let view = match seen {
+            Ok(seen) => {
+                let paths = paths.clone();
+                let places = places.to_vec();
+                let copy = seen.clone();
+                let state = snapshot::without_ages(&snapshot::object(&seen));
+                self.stories.renew(state, move || ControlClient::of(&paths).request(History).unwrap_or_default()).await;
+                self.others.renew(Value::Null, move || node_links::find(&places, &copy)).await;
+                view::of(&seen, &self.stories.value)
+            }
+            Err(why) => view::without_daemon(why.to_string()),
+        };
+        let view = Bytes::from(json!(view::PageView { others: self.others.value.clone(), ..view }).to_string());
+        self.view = Some((Instant::now(), view.clone()));
+        view
+    }
+}
+
+/// A value that is fetched in the background.
+#[derive(Debug, Default)]
+struct BackgroundValue<T> {
+    value: T,
+    /// The time of the last fetch, and the cluster state at that time.
+    asked: Option<(Instant, Value)>,
+    fetching: Option<JoinHandle<T>>,
+}
+
+impl<T: Default + Send + 'static> BackgroundValue<T> {
+    async fn renew(&mut self, state: Value, fetch: impl FnOnce() -> T + Send + 'static) {
+        let due = |(at, then): &(Instant, Value)| at.elapsed() >= if *then == state { LATEST } else { SOONEST };
+        if self.fetching.is_none() && self.asked.as_ref().is_none_or(due) {
+            self.asked = Some((Instant::now(), state));
+            self.fetching = Some(spawn_blocking(fetch));
+        }
+        if let Some(fetching) = &mut self.fetching
+            && let Ok(fetched) = timeout(GRACE, fetching).await
+        {
+            self.value = fetched.unwrap_or_default();
+            self.fetching = None;
+        }
+    }
+}
