@@ -74,8 +74,8 @@ pub struct ReplayDifference {
 ///
 /// # Errors
 /// Fails if the writer does.
-pub fn write(life: &[RecordingEntry], mut to: impl Write) -> std::io::Result<()> {
-    for entry in life {
+pub fn write(entries: &[RecordingEntry], mut to: impl Write) -> std::io::Result<()> {
+    for entry in entries {
         serde_json::to_writer(&mut to, entry)?;
         to.write_all(b"\n")?;
     }
@@ -157,7 +157,7 @@ fn is_same_decision(replayed: &Output, recorded: &Output, format: u32, line: &[u
     }
     replayed == recorded
         || migration::is_same_status(&replayed, &recorded, line)
-        || format == 1 && migration::is_same_heartbeat(&replayed, &recorded)
+        || format == 1 && migration::format1::is_same_heartbeat(&replayed, &recorded)
 }
 
 fn decisions(turn: &RecordedTurn) -> impl Iterator<Item = &Output> {
@@ -201,7 +201,7 @@ fn head(bytes: &[u8]) -> Result<RecordingEntry, ReplayError> {
     };
     match head.get("format").and_then(|format| format.get().parse().ok()) {
         Some(FORMAT) => serde_json::from_slice(bytes).map_err(broken),
-        Some(1) => migration::head(head).map_err(broken),
+        Some(format @ 1..FORMAT) => migration::header(head, format).map_err(broken),
         _ => {
             let format = head.get("format").map_or("unknown", |format| format.get());
             let program = head.get("program").map_or("unknown", |program| program.get());

@@ -1,19 +1,14 @@
-//! Migrates recordings of older versions.
+//! Converts a snapshot from format 1 to format 2.
 //!
-//! Format 1 stored the snapshot of the core as flat lists of fields. Templates move each field to its current place.
-//! Turns are the same in both formats.
+//! Format 1 stored the snapshot of the core as flat lists of fields. Templates move each field to its place in format 2.
 
-use serde_json::Value;
+use super::{RawFields, text};
 use serde_json::value::{RawValue, to_raw_value};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use systole_core::record::RecordingEntry;
-use systole_types::{ClusterResponse, MessageBody, Output, Sequence};
+use systole_types::{MessageBody, Output, Sequence};
 
-/// The fields of a JSON object, unparsed, because some numbers are too large for `serde_json::Value`.
-pub(super) type RawFields = BTreeMap<String, Box<RawValue>>;
-
-/// Template of a current snapshot. `$name` is replaced by the field of that name in format 1.
+/// Template of a format 2 snapshot. `$name` is replaced by the field of that name in format 1.
 const CLUSTER: &str = r#"{"settings":$settings,
 "life":{"identity":$identity,"started":$started,"state":$state,"outlived":$outlived,"course":$course,
   "hands":{"up":$up,"next_job":$next_job}},
@@ -46,28 +41,9 @@ const GROUP: &str = r#"{"settings":$settings,"state":$standing,"order":$order,
 const HELD: &str =
     r#"{"Held":{"up":$up,"due_home":$failback_due,"uncabled":$uncabled,"rival":$rival,"taken_from":$taken_from}}"#;
 
-/// Converts a format 1 header to the current format.
-///
-/// # Errors
-/// Fails if `head` is not a valid format 1 header.
-pub(super) fn head(mut head: RawFields) -> Result<RecordingEntry, serde_json::Error> {
-    let mut origin: RawFields = serde_json::from_str(text(&head, "origin"))?;
-    if let Some(middle) = origin.get_mut("middle") {
-        let mut fields: RawFields = serde_json::from_str(middle.get())?;
-        if let Some(cluster) = fields.get_mut("cluster") {
-            *cluster = migrate_snapshot(cluster)?;
-        }
-        *middle = to_raw_value(&fields)?;
-    }
-    head.insert("origin".to_owned(), to_raw_value(&origin)?);
-    // Parse from bytes, like all other entries. Parsing from `&str` would link a second copy of the core's
-    // deserialiser.
-    serde_json::from_slice(to_raw_value(&BTreeMap::from([("head", head)]))?.get().as_bytes())
-}
-
-/// Converts a format 1 snapshot to the current format.
-fn migrate_snapshot(picture: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
-    let mut old: RawFields = serde_json::from_str(picture.get())?;
+/// Returns the snapshot in format 2.
+pub(super) fn migrate_snapshot(snapshot: &RawValue) -> Result<Box<RawValue>, serde_json::Error> {
+    let mut old: RawFields = serde_json::from_str(snapshot.get())?;
     let peers: BTreeMap<String, RawFields> = serde_json::from_str(text(&old, "peers"))?;
     let groups: Vec<RawFields> = serde_json::from_str(text(&old, "groups"))?;
     let peers = peers.into_iter().map(|(name, old)| Ok((name, peer(old)?)));
@@ -143,7 +119,7 @@ fn group(mut old: RawFields) -> Result<Box<RawValue>, serde_json::Error> {
 
 /// Compares two heartbeats, ignoring the sequence numbers that they acknowledge. The first version acknowledged the
 /// last message of any kind; later versions acknowledge only heartbeats.
-pub(super) fn is_same_heartbeat(one: &Output, other: &Output) -> bool {
+pub(crate) fn is_same_heartbeat(one: &Output, other: &Output) -> bool {
     let unnumbered = |output: &Output| {
         let Output::Send(mut message) = output.clone() else { return None };
         let MessageBody::Status { beat: Some(beat), .. } = &mut message.body else { return None };
@@ -153,36 +129,8 @@ pub(super) fn is_same_heartbeat(one: &Output, other: &Output) -> bool {
     unnumbered(one).is_some_and(|message| Some(message) == unnumbered(other))
 }
 
-/// Compares two status responses, ignoring fields that the version that recorded `line` did not have.
-pub(super) fn is_same_status(replayed: &Output, recorded: &Output, line: &[u8]) -> bool {
-    let line = String::from_utf8_lossy(line);
-    let recorded_part = |output: &Output| {
-        let Output::Answer { id, answer: ClusterResponse::Status(status) } = output else { return None };
-        let mut status = serde_json::to_value(status).ok()?;
-        keep_fields_of(&line, &mut status);
-        Some((*id, status))
-    };
-    recorded_part(replayed).is_some_and(|status| Some(status) == recorded_part(recorded))
-}
-
-fn keep_fields_of(line: &str, value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|name, _| line.contains(&format!("\"{name}\":")));
-            fields.values_mut().for_each(|field| keep_fields_of(line, field));
-        }
-        Value::Array(items) => items.iter_mut().for_each(|item| keep_fields_of(line, item)),
-        _ => {}
-    }
-}
-
 fn owned((name, value): (&str, Box<RawValue>)) -> (String, Box<RawValue>) {
     (name.to_owned(), value)
-}
-
-/// Returns the JSON text of a field, or `null` if it is missing.
-fn text<'a>(fields: &'a RawFields, name: &str) -> &'a str {
-    fields.get(name).map_or("null", |value| value.get())
 }
 
 /// Returns the JSON `object` with one field added.
