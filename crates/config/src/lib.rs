@@ -3,6 +3,11 @@
 //!
 //! The crate does no IO: the caller passes the files as [`ConfigSources`] and the facts about the host as [`HostFacts`].
 //! Start at [`read()`] and [`fix()`].
+//!
+//! - `syntax` normalises encodings, and splits the files into lines and words.
+//! - `ha_cf`, `haresources` and [`authkeys`] parse one file each, and `extension` parses the `#@` settings.
+//! - `groups` resolves the resources, and `checks` validates what spans several lines or files.
+//! - [`configuration`] and [`diagnostic`] define the results.
 #![forbid(unsafe_code)]
 
 pub mod address;

@@ -45,7 +45,7 @@ pub fn read_authkeys(file: &SourceFile, my_uid: u32) -> (Vec<Diagnostic>, Option
     let keys = encoding::plain(file, FileKind::Authkeys, &mut found)
         .and_then(|file| authkeys::parse(&file, my_uid, &mut found));
     let sound = !found.iter().any(|d| d.severity == Severity::Error);
-    (found, keys.filter(|_| sound))
+    (found, if sound { keys } else { None })
 }
 
 /// Parses all three files. The result depends only on the arguments.
@@ -96,7 +96,9 @@ fn read_with(sources: &ConfigSources, around: &HostFacts, node_lines: NodeLines)
     check_host(path_of(&sources.ha_cf), around, &mut found);
     let files = [(&ha_cf, FileKind::HaCf), (&haresources, FileKind::Haresources), (&authkeys, FileKind::Authkeys)];
     for (file, kind) in files {
-        file.iter().for_each(|file| typing_errors(file, kind, &mut found));
+        if let Some(file) = file {
+            typing_errors(file, kind, &mut found);
+        }
     }
     fence::hide(&mut found);
     fix::keep_names_apart(&mut found);

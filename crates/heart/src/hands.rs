@@ -29,7 +29,7 @@ pub struct HandsProcess {
     incoming: Vec<u8>,
     started_at_ns: u64,
     /// The serial number of the current child.
-    life: u64,
+    serial_number: u64,
     start_again_at_ns: Option<u64>,
     /// A message for the next child to log. Printing it here could block on a stopped terminal.
     note: Option<String>,
@@ -53,7 +53,7 @@ impl HandsProcess {
             urgent: false,
             incoming: Vec::new(),
             started_at_ns: 0,
-            life: 0,
+            serial_number: 0,
             start_again_at_ns: None,
             note: None,
         }
@@ -67,7 +67,7 @@ impl HandsProcess {
             return;
         }
         self.started_at_ns = now_ns;
-        self.life += 1;
+        self.serial_number += 1;
         self.start_again_at_ns = None;
         if let Err(e) = self.try_start() {
             self.note = Some(format!("An earlier attempt to start the process that runs the resources failed: {e}."));
@@ -164,13 +164,13 @@ impl HandsProcess {
     }
 
     /// Returns the serial number of the latest child, starting at 1.
-    pub fn life(&self) -> u64 {
-        self.life
+    pub fn serial_number(&self) -> u64 {
+        self.serial_number
     }
 
     /// Returns the serial number of the child, if one is connected.
     pub fn child(&self) -> Option<u64> {
-        self.socket.as_ref().map(|_| self.life)
+        self.socket.as_ref().map(|_| self.serial_number)
     }
 
     /// Kills a child that has not responded for `for_ns`.

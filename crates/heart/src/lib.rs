@@ -1,7 +1,13 @@
 //! The heart process: sends and receives heartbeats and runs the core, at real-time priority.
 //!
-//! This file does all slow start-up work before the priority is raised. Resources, mail and logs belong to the hands
+//! [`run`] does all slow start-up work before the priority is raised. Resources, mail and logs belong to the hands
 //! process.
+//!
+//! - `event_loop` feeds all input to the core and executes its output.
+//! - `hands` supervises the hands process, and `recorder` sends it the core's inputs and outputs.
+//! - `identity` loads the node's UUID and generation.
+//! - `interfaces`, `pings` and `load` observe carriers, ping nodes and the load average.
+//! - `rejects` logs rejected frames, and `watchdog` feeds the watchdog device.
 #![forbid(unsafe_code)]
 
 // Print macros that survive a closed pipe. Tests keep the standard ones, whose output the harness captures.
@@ -33,6 +39,7 @@ use systole_sys::signals::{Signal, SignalPipe};
 use systole_wire::{KeyRing, WireSession};
 
 /// The validated settings of the heart process.
+#[derive(Debug)]
 pub struct HeartOptions {
     pub configuration: Configuration,
     pub keys: KeyRing,
@@ -82,7 +89,9 @@ fn begin(start: HeartOptions) -> anyhow::Result<event_loop::Heart> {
     hands.start(systole_sys::wait::monotonic_ns());
     hands.log(LogLevel::Info, format!("Configuration validated. Starting systole {}", systole_protocol::VERSION));
     hands.log(LogLevel::Info, format!("Heartbeat generation: {}", identity.generation.0));
-    start.instead.into_iter().for_each(|instead| hands.found(Finding::new(FindingKind::Configuration, instead)));
+    if let Some(reason) = start.instead {
+        hands.found(Finding::new(FindingKind::Configuration, reason));
+    }
     for text in warning.into_iter().chain(unkept.map(|error| error.to_string())) {
         hands.log(LogLevel::Warn, text);
     }

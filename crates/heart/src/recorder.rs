@@ -51,7 +51,7 @@ impl Recorder {
             self.start = None;
             return None;
         }
-        if self.afresh || self.bytes > SEGMENT_MAX || self.hands_life != hands.life() {
+        if self.afresh || self.bytes > SEGMENT_MAX || self.hands_life != hands.serial_number() {
             self.head(core, hands);
         }
         self.on.then(|| RecordedTurn { at, input: input.clone(), outputs: Vec::with_capacity(2) })
@@ -69,11 +69,11 @@ impl Recorder {
     }
 
     fn head(&mut self, core: &Cluster, hands: &mut HandsProcess) {
-        if self.lost > 0 && self.hands_life == hands.life() {
+        if self.lost > 0 && self.hands_life == hands.serial_number() {
             let why = format!("at least {} inputs were lost here; the recording continues in the next file", self.lost);
             self.send(hands, &RecordingEntry::End { why });
         }
-        let again = self.hands_life != 0 && self.hands_life != hands.life();
+        let again = self.hands_life != 0 && self.hands_life != hands.serial_number();
         let middle = || {
             // The count is a lower bound, because a previous hands process may have died with unwritten entries.
             RecordingOrigin::Middle { lost: self.lost.max(u64::from(again)), cluster: Box::new(core.clone()) }
@@ -83,7 +83,7 @@ impl Recorder {
         self.afresh = false;
         self.lost = 0;
         self.bytes = 0;
-        self.hands_life = hands.life();
+        self.hands_life = hands.serial_number();
         self.send(
             hands,
             &RecordingEntry::Head(Box::new(RecordingHeader {

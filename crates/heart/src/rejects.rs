@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use systole_types::LinkName;
 use systole_wire::DecodeError;
 
-/// One line per link and reason in this time.
+/// The minimum interval between log lines for the same link and reason.
 const PAUSE_NS: u64 = 10_000_000_000;
 
 /// The counts of rejected frames, by link and reason.

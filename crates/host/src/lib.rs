@@ -1,4 +1,10 @@
-//! Access to the local machine: paths, configuration files, the state directory, interfaces and heartbeat links.
+//! Access to the local machine, shared by the daemon and the commands.
+//!
+//! - [`paths`] and [`config_files`] locate and load the configuration.
+//! - [`state`] stores what must survive a restart or a power failure.
+//! - [`links`] sends and receives heartbeats over UDP and serial links.
+//! - [`machine`] inspects processes, sockets, interfaces and installed services.
+//! - [`rate_limit`] limits repeated messages, and [`timer`] has the timeouts that tests can shorten.
 #![forbid(unsafe_code)]
 
 pub mod config_files;

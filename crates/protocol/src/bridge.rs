@@ -25,42 +25,42 @@ pub enum ToHands {
     Begin(Box<StartupMessage>),
     #[serde(rename = "errand")]
     GroupRequest(GroupRequest),
-    /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `Reply::Examined`.
+    /// Probe a node's own addresses for `span_ms` to see whether its host is up. The response is `NetworkResponse::HostChecked`.
     Examine {
         node: NodeName,
         addresses: Vec<IpAddr>,
         span_ms: u64,
     },
     /// Keep probing the neighbours on these interfaces until the next such message. Each round yields a
-    /// `Reply::Outside`.
+    /// `NetworkResponse::Outside`.
     LookOutside {
         interfaces: Vec<String>,
         /// Addresses of the cluster's own nodes.
         nodes: Vec<IpAddr>,
     },
-    /// Run the host probe on these addresses until the next such message. Each change yields a `Reply::HostProbe`.
+    /// Run the host probe on these addresses until the next such message. Each change yields a `NetworkResponse::HostProbe`.
     #[serde(rename = "pulse")]
     HostProbe {
         node: NodeName,
         links: Vec<LinkName>,
         addresses: Vec<IpAddr>,
     },
-    /// Read or renew the lease in the witness store. The response is `Reply::WitnessLease`.
+    /// Read or renew the lease in the witness store. The response is `NetworkResponse::Store`.
     #[serde(rename = "folder")]
     WitnessLease {
         create: Option<NewStoreEntry>,
     },
-    /// Write a challenge to the witness store, or verify one. The response is `Reply::Challenged`.
+    /// Write a challenge to the witness store, or verify one. The response is `NetworkResponse::Challenged`.
     Challenge {
         step: ChallengeStep,
     },
-    /// Request a write grant from the witness store. The response is `Reply::WriteGrant`.
+    /// Request a write grant from the witness store. The response is `NetworkResponse::Grant`.
     #[serde(rename = "right")]
     WriteGrant {
         copy: GroupId,
         number: u64,
     },
-    /// Fence a node, or only query its power state. The response is `Reply::Fenced`.
+    /// Fence a node, or only query its power state. The response is `NetworkResponse::Fenced`.
     Fence {
         node: NodeName,
         shoot: bool,
@@ -179,7 +179,7 @@ pub enum GroupRequest {
         group: GroupId,
         steer: ReplicaInstruction,
     },
-    /// Send ARP probes for the group's addresses for `span_ms`. The response is `Reply::Probed`.
+    /// Send ARP probes for the group's addresses for `span_ms`. The response is `NetworkResponse::Probed`.
     Probe {
         group: GroupId,
         span_ms: u64,

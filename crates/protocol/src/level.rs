@@ -1,4 +1,4 @@
-//! The protection level of a running node, and the faults that lower it. See `systole_core::level` for the rules.
+//! The protection level of a running node, and the faults that lower it. See `systole_types::level` for the rules.
 
 use crate::fencing::FenceDeviceStatus;
 use crate::finding::NodeFindings;

@@ -1,4 +1,11 @@
-//! The protocol of the control socket: one JSON line as the request, and one as the response.
+//! The messages that Systole's processes exchange on one host, and their interpretation.
+//!
+//! The control socket takes a [`ControlRequest`] and returns a [`ControlResponse`], each as one line of JSON.
+//!
+//! - [`bridge`] is the protocol between the heart and hands processes.
+//! - [`health`] and [`mod@level`] derive the problems and the protection level from a status and its [`Finding`]s.
+//! - [`decision`] holds the records that `systole why` shows.
+//! - [`exit`] lists the exit statuses. [`text`] and [`time`] format values for display.
 #![forbid(unsafe_code)]
 
 pub mod bridge;
@@ -79,6 +86,7 @@ pub enum HandsRequest {
 pub enum RequestKind {
     /// A request for the heart process.
     Ask(ClusterRequest),
+    /// A request that the hands process answers itself.
     Want(HandsRequest),
     /// The configurations of all nodes.
     Compare(bool),
@@ -99,6 +107,7 @@ pub struct ControlReply {
 pub struct ControlResponse {
     #[serde(flatten)]
     pub reply: ControlReply,
+    /// The keys that authenticate the heartbeats.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protection: Option<KeySummary>,
     #[serde(flatten)]
@@ -109,6 +118,7 @@ pub struct ControlResponse {
     pub decisions: Option<Vec<GroupDecisions>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<BTreeMap<NodeName, NodeHistory>>,
+    /// The result of a test notification, for each recipient.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notified: Option<Vec<DeliveryReport>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -152,25 +162,23 @@ pub fn resolve_group(word: &str, keys: &[&str], called: &BTreeMap<String, String
 impl ControlResponse {
     /// Creates a response without additional data.
     pub fn from_reply(reply: ControlReply) -> ControlResponse {
-        let (protection, found, compared, decisions, level) = Default::default();
-        let (history, notified, called, names, version) = Default::default();
         ControlResponse {
             reply,
-            no_level: None,
-            services: BTreeMap::new(),
+            protection: None,
+            found: NodeFindings::default(),
+            compared: None,
+            decisions: None,
+            history: None,
+            notified: None,
             probes: None,
-            witnessing: None,
+            level: None,
+            no_level: None,
+            group_aliases: BTreeMap::new(),
+            names: BTreeMap::new(),
+            services: BTreeMap::new(),
+            version: None,
             fences: Vec::new(),
-            protection,
-            found,
-            compared,
-            decisions,
-            history,
-            notified,
-            level,
-            group_aliases: called,
-            names,
-            version,
+            witnessing: None,
         }
     }
 }

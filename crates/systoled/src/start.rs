@@ -28,6 +28,7 @@ struct Systoled {
     daemon: DaemonArgs,
 }
 
+/// The options that `systoled` and `systole daemon` share.
 #[derive(Debug, Args)]
 pub struct DaemonArgs {
     /// Where to log, in addition to the destinations in ha.cf
@@ -53,13 +54,13 @@ pub fn command() -> clap::Command {
     Systoled::command()
 }
 
-/// Called as `systoled`.
+/// Parses the command line of `systoled` and runs the daemon.
 pub fn main() -> ExitCode {
     let called = Systoled::parse();
     run(&called.daemon, &called.paths.into())
 }
 
-/// Called as `systole daemon`.
+/// Runs a node or a witness, as the configuration requires, until it is stopped.
 pub fn run(arguments: &DaemonArgs, paths: &Paths) -> ExitCode {
     if witness::configs::is_witness_host(paths) {
         return witness::run(paths);

@@ -99,7 +99,7 @@ fn prefix(text: &str, ip: IpAddr) -> Result<u8, AddressError> {
     let mask: Ipv4Addr = text.parse().map_err(|_| wrong())?;
     let ones = mask.to_bits().leading_ones();
     let solid = mask.to_bits().count_ones() == ones && ones > 0 && ip.is_ipv4();
-    u8::try_from(ones).ok().filter(|_| solid).ok_or_else(wrong)
+    if solid { u8::try_from(ones).map_err(|_| wrong()) } else { Err(wrong()) }
 }
 
 /// Splits `eth0`, `eth0:0`, `eth0:` or `:0` into an interface and a label.
@@ -110,7 +110,7 @@ fn interface(text: &str, behind_mask: bool) -> Result<(Option<String>, Option<St
         let text = text.to_owned();
         return Err(if behind_mask { AddressError::Interface(text) } else { AddressError::Mask(text) });
     }
-    Ok((Some(name.to_owned()).filter(|name| !name.is_empty()), Some(text.to_owned()).filter(|_| !label.is_empty())))
+    Ok((Some(name.to_owned()).filter(|name| !name.is_empty()), (!label.is_empty()).then(|| text.to_owned())))
 }
 
 /// Returns whether Linux would accept `name` as an interface name.
@@ -122,7 +122,10 @@ pub(crate) fn is_interface_name(name: &str) -> bool {
 }
 
 fn broadcast(text: &str, ip: IpAddr) -> Result<Ipv4Addr, AddressError> {
-    text.parse().ok().filter(|_| ip.is_ipv4()).ok_or_else(|| AddressError::Broadcast(text.to_owned()))
+    match text.parse() {
+        Ok(address) if ip.is_ipv4() => Ok(address),
+        _ => Err(AddressError::Broadcast(text.to_owned())),
+    }
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub(crate) fn parse(file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>)
         }
     }
     let keys = reader.finish();
-    keys.filter(|_| errors(found) == before)
+    if errors(found) == before { keys } else { None }
 }
 
 fn permissions(page: SourceText<'_>, file: &SourceFile, my_uid: u32, found: &mut Vec<Diagnostic>) {
@@ -72,7 +72,7 @@ pub(super) fn at(
     let mut place: SourceLocation = page.place(span, mask);
     let end = place.text.len();
     place.marked = place.marked.start.min(end)..place.marked.end.min(end);
-    let place = Some(place).filter(|_| !page.text.is_empty());
+    let place = if page.text.is_empty() { None } else { Some(place) };
     Diagnostic { place, ..Diagnostic::of_file(severity, code, page.file, page.path, message) }
 }
 

@@ -135,7 +135,9 @@ impl KeyRotation {
         }
         text.extend(added);
         accept.for_each(|index| text.extend(format!("#@ accept {index}\n").bytes()));
-        next.into_iter().for_each(|index| text.extend(format!("#@ next {index}\n").bytes()));
+        if let Some(index) = next {
+            text.extend(format!("#@ next {index}\n").bytes());
+        }
         text
     }
 }

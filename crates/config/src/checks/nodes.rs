@@ -71,8 +71,8 @@ pub(crate) fn own(
         .at(Severity::Error, "own-node-missing", &place.span, message)
         .note(format!("the host name `{shown}` comes from {source}"));
     let sure = suggest::unambiguous_match(machine, names.iter().map(NodeName::as_str)).is_some();
-    found.push(match NodeName::new(machine).ok().filter(|_| sure) {
-        Some(own) => {
+    found.push(match NodeName::new(machine) {
+        Ok(own) if sure => {
             let diagnostic = diagnostic.label(format!("did you mean `{own}`?"));
             page.renamed(diagnostic, &place.span, own.as_str())
         }

@@ -21,7 +21,7 @@ pub(crate) fn check(page: SourceText<'_>, file: &HaCf, found: &mut Vec<Diagnosti
     }
     // If an explicit deadtime conflicts with the profile, derive warntime and initdead from it, as without a profile.
     let follows = |name: &str| matches!(name, "warntime" | "initdead") && own("deadtime").is_some();
-    let given = |name: &str| own(name).or_else(|| of_profile(name).filter(|_| !follows(name)));
+    let given = |name: &str| if follows(name) { own(name) } else { whole(name) };
     let mut keepalive = given("keepalive").unwrap_or(Duration::from_secs(1));
     let mut deadtime = given("deadtime").unwrap_or(Duration::from_secs(30));
     let mut warntime = given("warntime").unwrap_or(deadtime / 2);

@@ -39,8 +39,10 @@ impl ResourceChanges {
             };
             let new = after.iter().zip(&known).take(place).find(|(left, known)| known.is_none() && is_service(left));
             let gone = before.iter().enumerate().take(at).find(|(at, left)| stays(*at).is_none() && is_service(left));
-            let cause = new.map(|(left, _)| left).or(gone.map(|(_, left)| left)).filter(|_| is_service(resource));
-            if let Some(cause) = cause {
+            let cause = new.map(|(left, _)| left).or(gone.map(|(_, left)| left));
+            if is_service(resource)
+                && let Some(cause) = cause
+            {
                 ended.push(StoppedResource { resource: resource.clone(), restart_cause: Some(cause.word.clone()) });
             }
         }

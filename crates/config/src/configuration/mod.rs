@@ -74,7 +74,7 @@ impl Configuration {
     /// Returns how long the kernel keeps a service address without a refresh. `None` means that addresses never expire,
     /// as with `#@ expire off`, or with a single node, where no address conflict is possible.
     pub fn address_lifetime_s(&self) -> Option<u32> {
-        self.core.timing.address_lifetime_s().filter(|_| self.expire && self.core.nodes.len() > 1)
+        if self.expire && self.core.nodes.len() > 1 { self.core.timing.address_lifetime_s() } else { None }
     }
 
     /// Returns the service addresses of all groups.
@@ -204,7 +204,8 @@ pub struct ResourceGroup {
     pub line: String,
     /// The resources in start order.
     pub resources: Vec<Resource>,
-    /// `#@ follow=`: the check that each node runs to find out whether it is the leader.
+    /// `#@ follow=`: the check that tells each node whether its instance of an application, such as Patroni, is the
+    /// leader. The group runs on that node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub follow: Option<CheckSpec>,
 }

@@ -40,7 +40,9 @@ fn has_password(value: &SecretValue) -> bool {
 fn hide_http(http: &mut HttpFenceConfig) {
     for switch in http.on.iter_mut().chain([&mut http.off]) {
         hide_url(&mut switch.url);
-        switch.body.iter_mut().for_each(hide);
+        if let Some(body) = &mut switch.body {
+            hide(body);
+        }
     }
     hide_url(&mut http.is);
     let password = http.login.iter_mut().map(|(_, password)| password);

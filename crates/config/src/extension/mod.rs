@@ -144,8 +144,8 @@ fn choice(
     match said {
         ("probe", "warn") => {
             found.push(less(
-                "with `#@ probe warn`, an address conflict is only logged: a firewall that blocks heartbeats \
-                 causes a split brain",
+                "with `#@ probe warn`, this node takes over even if the peer still answers ARP for the service \
+                 address, and only logs a warning: a firewall that blocks heartbeats then causes a split brain",
             ));
             Some(HaCfSetting::Probe(ArpProbeMode::Warn))
         }

@@ -107,7 +107,10 @@ fn file_system(resource: &Resource) -> Option<(String, String)> {
         let named = |argument: &String| Some(argument.strip_prefix(key)?.strip_prefix('=')?.to_owned());
         if positional { resource.arguments.get(place).cloned() } else { resource.arguments.iter().find_map(named) }
     };
-    let kind = argument(2, "fstype").filter(|_| name(resource) == Some("Filesystem"))?;
+    if name(resource) != Some("Filesystem") {
+        return None;
+    }
+    let kind = argument(2, "fstype")?;
     Some((kind.to_lowercase(), argument(3, "options").unwrap_or_default()))
 }
 

@@ -42,7 +42,10 @@ impl GroupBuilder<'_> {
             let own = CheckUrl { host: "127.0.0.1".to_owned(), ..url.clone() };
             self.found.push(
                 diagnostic
-                    .label("every node would get the same response, so it cannot show which node is the leader")
+                    .label(
+                        "every node would get the same response, so it cannot show which node has the \
+                         application's leader (its primary instance)",
+                    )
                     .note(format!("use follow=http://{own}")),
             );
         }

@@ -329,7 +329,9 @@ impl GroupBuilder<'_> {
         }
         let users = &self.around.users;
         let unknown = |to: &&str| !to.is_empty() && !to.contains('@') && !users.iter().any(|user| user == to);
-        if let Some(to) = to.split(',').map(str::trim).find(unknown).filter(|_| !users.is_empty()) {
+        if !users.is_empty()
+            && let Some(to) = to.split(',').map(str::trim).find(unknown)
+        {
             let message = format!("user `{to}` does not exist on this node; email is delivered only if it is an alias");
             let diagnostic = self.page.at(Severity::Note, "no-user", span, message);
             self.found.push(match nearest(to, users.iter().map(String::as_str)) {

@@ -35,7 +35,7 @@ impl GroupBuilder<'_> {
         }
         let drbd = catalogue.resource_d.get("drbd").into_iter().chain(catalogue.shipped.get("drbd"));
         let drbd = drbd.into_iter().find(|path| catalogue.replica_scripts.contains(*path));
-        resource.replica_script = drbd.filter(|_| self.guards.dopd && self.is_pair).cloned();
+        resource.replica_script = if self.guards.dopd && self.is_pair { drbd.cloned() } else { None };
         let message = "with `drbddisk`, both nodes can become primary during a partition, and one node's committed writes \
              are then lost";
         let better =
@@ -50,7 +50,8 @@ impl GroupBuilder<'_> {
             self.reject_replica(
                 &span_of(entry, stray),
                 message,
-                "replicas are `drbd::NAME`, `postgresql-replica` and custom replica scripts",
+                "remove `alone=`, or use a supported replica type: `drbd::NAME`, `postgresql-replica` or a \
+                 custom replica script",
             );
         }
         let copies = || resources.iter().filter(|resource| resource.replica_script.is_some());
@@ -85,8 +86,9 @@ impl GroupBuilder<'_> {
         Some(ReplicaSettings { id, risk, reports: copies().any(|copy| self.speaks_protocol_2(copy)) })
     }
 
-    /// Must a failover wait for deadtime? Not where a write grant from a quorum protects all data of the group: an old primary
-    /// that still runs cannot commit. A disk, or a script of protocol 1, may depend on the old primary being gone.
+    /// Returns true if a failover must wait for the full deadtime to protect the group's data. That is unnecessary if
+    /// the old primary cannot commit without a write grant from the witness. Disks and replica scripts of protocol 1
+    /// give no such guarantee.
     pub(super) fn needs_deadtime(&self, resources: &[Resource], copy: Option<ReplicaSettings>) -> bool {
         let has_quorum = self.guards.witness && copy.is_some_and(|copy| !copy.risk);
         let is_protected = |resource: &Resource| has_quorum && self.speaks_protocol_2(resource) && !resource.is_disk();

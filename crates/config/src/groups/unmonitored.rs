@@ -15,7 +15,9 @@ pub(super) fn check(
     found: &mut Vec<Diagnostic>,
 ) {
     for resource in resources {
-        let chosen = resource.watching.check.is_some() || resource.watching.monitor == Some(MonitorInterval::Off);
+        if resource.watching.check.is_some() || resource.watching.monitor == Some(MonitorInterval::Off) {
+            continue;
+        }
         let name = resource.word.split("::").next().unwrap_or_default();
         let (code, message, label) = match &resource.kind {
             ResourceKind::ResourceD { path } | ResourceKind::Lsb { path }
@@ -38,7 +40,7 @@ pub(super) fn check(
             ),
             _ => continue,
         };
-        let Some(word) = entry.words.iter().find(|word| word.value == resource.word).filter(|_| !chosen) else {
+        let Some(word) = entry.words.iter().find(|word| word.value == resource.word) else {
             continue;
         };
         let diagnostic = page.at(Severity::Note, code, &word.span, message);

@@ -28,10 +28,14 @@ pub(super) fn check(
     };
     let warm = |r: &&Resource| r.watching.warm == Some(true);
     if !resources.iter().any(is_service) {
-        let message = "`warm=yes` requires a service, but this group has none".to_owned();
+        let message =
+            "`warm=yes` keeps a group's services running on every node, but this group has no service".to_owned();
         tell(Severity::Error, "warm-without-service", message, "the group has only addresses and `MailTo`");
     } else if !resources.iter().any(|r| r.kind == ResourceKind::Address) {
-        let message = "`warm=yes` requires a service address, or the group has nothing to fail over".to_owned();
+        let message =
+            "`warm=yes` keeps the services running on every node and moves only the service address, but this \
+             group has no address"
+                .to_owned();
         tell(
             Severity::Error,
             "warm-without-address",
@@ -41,7 +45,8 @@ pub(super) fn check(
     }
     if let Some(resource) = resources.iter().filter(warm).find(|r| r.watching.monitor == Some(MonitorInterval::Off)) {
         let message = format!(
-            "`{}` has `warm=yes` but is not monitored, so the group could move to a node where it has failed",
+            "`{}` runs on every node (`warm=yes`) but is not monitored, so the group could move to a node where \
+             it has failed",
             resource.word
         );
         tell(Severity::Warning, "warm-unwatched", message, "remove `monitor=off`");

@@ -50,13 +50,13 @@ pub(crate) struct HaCf {
     /// `#@ probe` and `#@ expire`.
     pub probe: ArpProbeMode,
     pub expire: bool,
-    /// A line names `dopd`.
+    /// A `respawn` or `apiauth` line names `dopd`, Heartbeat's helper that marks the peer's DRBD data as outdated.
     pub dopd: bool,
-    /// `#@ outside`.
+    /// `#@ outside`: whether to probe neighbours to find out which node clients can still reach.
     pub outside: bool,
     /// `#@ profile`.
     pub profile: Option<Spanned<TimingProfile>>,
-    /// `#@ fastdead`.
+    /// `#@ fastdead`: whether a peer may be declared dead before deadtime.
     pub fastdead: FastDead,
     /// `#@ witness`.
     pub witness: Option<Spanned<WitnessConfig>>,

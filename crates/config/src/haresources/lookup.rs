@@ -54,12 +54,14 @@ pub(crate) fn resource(word: &str, catalogue: &ResourceCatalogue) -> Result<Reso
         _ => None,
     };
     let script = || catalogue.resource_d.get(&name).map(|path| ResourceKind::ResourceD { path: path.clone() });
-    let unit = || unit(&name, catalogue).filter(|_| catalogue.systemd_runs).map(|unit| ResourceKind::Systemd { unit });
+    let unit = || {
+        if catalogue.systemd_runs { unit(&name, catalogue).map(|unit| ResourceKind::Systemd { unit }) } else { None }
+    };
     let apache = || (name == "apache2" && !catalogue.systemd_runs).then_some(ResourceKind::Apache);
     let lsb = || catalogue.lsb.get(&name).map(|path| ResourceKind::Lsb { path: path.clone() });
     let shipped = || catalogue.shipped.get(&name).map(|path| ResourceKind::ResourceD { path: path.clone() });
     // Plain `drbd` is DRBD's own systemd unit. Units take no arguments, so `drbd::r0` is Systole's script.
-    let with_arguments = || shipped().filter(|_| !arguments.is_empty());
+    let with_arguments = || if arguments.is_empty() { None } else { shipped() };
     match kind.or_else(script).or_else(with_arguments).or_else(unit).or_else(apache).or_else(lsb).or_else(shipped) {
         Some(kind) => made(kind, arguments),
         None if name == "Filesystem" => {
@@ -107,7 +109,9 @@ fn explicit(
     word: &str,
     catalogue: &ResourceCatalogue,
 ) -> Result<ResourceKind, UnknownResource> {
-    if let Some(masked) = masked(rest, catalogue).filter(|_| scheme == "systemd") {
+    if scheme == "systemd"
+        && let Some(masked) = masked(rest, catalogue)
+    {
         return Err(masked);
     }
     let missing = |why: String, rest: &str, known: Vec<&str>| {
@@ -204,14 +208,21 @@ fn not_found(name: &str, word: &str, catalogue: &ResourceCatalogue) -> UnknownRe
         let notes = vec![format!("`{name}` is the name of this service on other distributions")];
         return UnknownResource { why, meant: Some(whole(here)), sure: true, notes };
     }
-    let units = catalogue.units.iter().filter(|_| catalogue.systemd_runs).filter_map(|u| u.strip_suffix(".service"));
+
     let names =
         catalogue.resource_d.keys().chain(catalogue.shipped.keys()).chain(catalogue.lsb.keys()).map(String::as_str);
     let elsewhere = service_names::on_debian(name);
-    let known: Vec<&str> = NATIVE.into_iter().chain(names).chain(units).filter(|_| elsewhere.is_none()).collect();
+    let mut known: Vec<&str> = Vec::new();
+    if elsewhere.is_none() {
+        known.extend(NATIVE);
+        known.extend(names);
+        if catalogue.systemd_runs {
+            known.extend(catalogue.units.iter().filter_map(|unit| unit.strip_suffix(".service")));
+        }
+    }
     let near = nearest(name, known.iter().copied());
     let versions = if near.is_none() { suggest::versions(name, known.iter().copied()) } else { Vec::new() };
-    let meant = near.or(versions.first().copied().filter(|_| versions.len() == 1));
+    let meant = if let [only] = versions[..] { Some(only) } else { near };
     let mut notes = vec!["searched built-in resources, resource.d, systemd units and init scripts".to_owned()];
     if !catalogue.systemd_runs && unit(name, catalogue).is_some() {
         notes.push("a systemd unit with this name exists, but systemd is not running".into());

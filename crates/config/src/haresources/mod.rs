@@ -27,17 +27,17 @@ pub(crate) struct GroupEntry {
     pub home_span: Range<usize>,
     /// The resources with their arguments. Spaces around `::` are removed.
     pub words: Vec<Spanned<String>>,
-    /// `#@ name=`.
+    /// The display name from `#@ name=`.
     pub name: Option<String>,
-    /// `#@ retries=`.
+    /// The restart limit from `#@ retries=`.
     pub retries: Option<RetryLimit>,
-    /// `#@ warm=`.
+    /// `#@ warm=`: whether the services keep running on every node.
     pub warm: Option<Spanned<bool>>,
-    /// `#@ follow=`.
+    /// `#@ follow=`: the check that selects the node on which the group runs.
     pub follow: Option<Spanned<CheckSpec>>,
     /// `#@ nodes=`, as written.
     pub nodes: Option<Spanned<String>>,
-    /// `#@ RESOURCE: ...`.
+    /// The options from `#@ RESOURCE: ...` lines.
     pub about: Vec<ResourceOverrides>,
     /// The file offset just after the last word.
     end: usize,
@@ -45,12 +45,18 @@ pub(crate) struct GroupEntry {
 
 impl GroupEntry {
     fn new(home: NodeName, home_span: Range<usize>, words: Vec<Spanned<String>>, end: usize) -> GroupEntry {
-        let name = None;
-        let retries = None;
-        let warm = None;
-        let follow = None;
-        let about = Vec::new();
-        GroupEntry { home, home_span, words, name, retries, warm, follow, nodes: None, about, end }
+        GroupEntry {
+            home,
+            home_span,
+            words,
+            name: None,
+            retries: None,
+            warm: None,
+            follow: None,
+            nodes: None,
+            about: Vec::new(),
+            end,
+        }
     }
 
     /// Returns whether the entry is a single physical line without `#@` settings.

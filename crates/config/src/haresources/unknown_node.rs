@@ -193,7 +193,10 @@ impl HaresourcesParser<'_> {
         let differ = self.named
             || self.guessed.windows(2).any(|two| two[0].1 != two[1].1)
             || self.entries.iter().flat_map(|entry| &entry.words).any(|word| elsewhere(&word.value));
-        for (place, _) in self.guessed.drain(..).filter(|_| differ) {
+        if !differ {
+            return;
+        }
+        for (place, _) in self.guessed.drain(..) {
             if let Some(diagnostic) = self.found.get_mut(place) {
                 diagnostic.fix = None;
                 diagnostic.suggestion = None;

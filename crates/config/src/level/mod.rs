@@ -1,5 +1,5 @@
-//! Extracts the inputs of the protection level from a configuration. See systole-core for the rule that computes the
-//! level.
+//! Extracts the inputs of the protection level from a configuration. See [`systole_types::level`] for the rule that
+//! computes the level.
 
 mod text;
 

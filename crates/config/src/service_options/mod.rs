@@ -15,7 +15,9 @@ pub struct ServiceOptions {
     pub monitor: Option<MonitorInterval>,
     /// The timeout of one health check.
     pub timeout: Option<Duration>,
+    /// The timeout for starting the resource.
     pub start: Option<Duration>,
+    /// The timeout for stopping the resource.
     pub stop: Option<Duration>,
     pub stop_fail: Option<StopFail>,
     pub check: Option<CheckSpec>,
@@ -28,7 +30,7 @@ pub struct ServiceOptions {
 }
 
 impl ServiceOptions {
-    /// Fills unset options from the defaults in `usual`.
+    /// Fills unset options from the given defaults.
     #[must_use]
     pub fn or(&self, usual: &ServiceOptions) -> ServiceOptions {
         ServiceOptions {
@@ -253,7 +255,7 @@ pub(crate) fn follow(text: &str) -> Result<CheckSpec, SettingError> {
     }
 }
 
-/// Parses a URL after its scheme. `usual` is the default port, or 0 if there is none.
+/// Parses a URL after its scheme. A default port of 0 means that there is none.
 fn url(rest: &str, usual: u16) -> Result<CheckUrl, SettingError> {
     let (place, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
     if place.rsplit_once('@').is_some_and(|(login, _)| login.contains(':')) {

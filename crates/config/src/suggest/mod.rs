@@ -63,7 +63,8 @@ fn of_one_series(left: &str, right: &str) -> bool {
         return left.len() < WHOLE_MIN;
     }
     let part = |c: Option<&char>| c.is_some_and(|c| c.is_alphanumeric());
-    let (left, right): (Vec<char>, Vec<char>) = (left.chars().collect(), right.chars().collect());
+    let left: Vec<char> = left.chars().collect();
+    let right: Vec<char> = right.chars().collect();
     let mut differing = (0..left.len()).filter(|at| left.get(*at) != right.get(*at));
     match (differing.next(), differing.next()) {
         (Some(at), None) => left.len() == right.len() && !part(left.get(at + 1)),

@@ -94,7 +94,7 @@ impl ExtensionLine {
 pub(crate) fn name_and_value(text: &str) -> Option<(&str, &str)> {
     let end = text.find(|letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '_' | '-'))?;
     let (name, rest) = text.split_at(end);
-    Some((name, rest.strip_prefix('=')?)).filter(|_| !name.is_empty())
+    if name.is_empty() { None } else { Some((name, rest.strip_prefix('=')?)) }
 }
 
 /// Returns the first token of `text`: its raw form, its value, and how it was quoted.

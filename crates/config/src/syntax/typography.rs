@@ -17,9 +17,10 @@ fn plain(word: &str) -> Option<String> {
 
 /// Adds an explanation and a fix if quotes or dashes caused the error.
 pub(crate) fn explain(page: SourceText<'_>, diagnostic: Diagnostic) -> Diagnostic {
-    let Some(place) = diagnostic.place.as_ref().filter(|_| diagnostic.severity == Severity::Error) else {
+    if diagnostic.severity != Severity::Error {
         return diagnostic;
-    };
+    }
+    let Some(place) = &diagnostic.place else { return diagnostic };
     let marked = place.text.get(place.marked.clone()).filter(|text| !text.contains(char::is_whitespace));
     let Some(plain) = marked.and_then(plain) else { return diagnostic };
     let span = place.span.clone();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Batching delays frames by up to one keepalive, so it is used only with fast heartbeats.
 const KEEPALIVE_MAX: Duration = Duration::from_millis(20);
-/// This many consecutive steady frames show that no node is late and no state is changing.
+/// Batching starts after this many consecutive steady frames, which show that no node is late and no state is changing.
 const STEADY: u32 = 40;
 /// In a flood, about this many rejected frames are read at once. A socket buffers several times more, so no heartbeat
 /// is lost.
@@ -44,7 +44,9 @@ impl ReceiveBatching {
         self.steady = if steady == Some(true) { self.steady.saturating_add(1) } else { 0 };
         self.refused += u32::from(steady.is_none());
         if self.refused == BATCH {
-            (self.refused, self.batch_ns, self.took_ns) = (0, at_ns, at_ns.saturating_sub(self.batch_ns));
+            self.refused = 0;
+            self.took_ns = at_ns.saturating_sub(self.batch_ns);
+            self.batch_ns = at_ns;
         }
     }
 
@@ -77,12 +79,12 @@ mod tests {
     #[test]
     fn batching_needs_fast_steady_heartbeats_and_ends_on_any_change() {
         assert_eq!(after_steady_frames(200).until_ns(SECOND), None);
-        let news: [fn(&mut ReceiveBatching); 3] = [
+        let changes: [fn(&mut ReceiveBatching); 3] = [
             |batching| batching.sent(false),
             |batching| batching.received(Some(false), SECOND),
             |batching| batching.received(None, SECOND),
         ];
-        for news in news {
+        for news in changes {
             let mut batching = after_steady_frames(10);
             assert_eq!(batching.until_ns(SECOND), Some(u64::MAX));
             news(&mut batching);

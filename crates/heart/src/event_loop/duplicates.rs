@@ -41,7 +41,7 @@ struct DuplicateEvidence {
 }
 
 impl DuplicateEvidence {
-    /// True when this heartbeat completes the proof.
+    /// Records a heartbeat. Returns true once enough conflicts prove that there are two senders.
     fn add(&mut self, new: HeartbeatSample, now_ns: u64) -> bool {
         let conflicts = |known: &HeartbeatSample| new.number < known.number && new.acknowledges > known.acknowledges;
         let is_fresh = Some(new.acknowledges) > self.counted;

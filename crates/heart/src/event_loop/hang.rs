@@ -9,7 +9,7 @@ const SECOND_NS: u64 = 1_000_000_000;
 const TIMEOUT_MIN_NS: u64 = 2 * SECOND_NS;
 /// The longest timeout, which also applies if addresses do not expire.
 const TIMEOUT_MAX_NS: u64 = 10 * SECOND_NS;
-/// Longer than any successful restart of the hands process takes.
+/// The hands process counts as missing after this long without a message. Any successful restart takes less.
 const MISSED: FixedTimer = FixedTimer::new("hands-missing", Duration::from_secs(30));
 
 /// The state of the liveness checks.

@@ -61,7 +61,7 @@ pub struct Heart {
     /// A key reload in progress.
     new_keys: Option<BackgroundWork<NodeKeys, anyhow::Error>>,
     media: LinkSet,
-    /// Whether frames wake this process.
+    /// Decides whether a received frame wakes this process or waits for the next timer.
     batching: batching::ReceiveBatching,
     pings: Pinger,
     witness: Option<WitnessChannel>,
@@ -181,7 +181,9 @@ impl Heart {
             let now_ns = wait::monotonic_ns();
             let changes = self.media.open_due(now_ns);
             self.media_changed(changes);
-            self.witness.iter_mut().for_each(|way| way.maintain(&self.bell, now_ns));
+            if let Some(witness) = &mut self.witness {
+                witness.maintain(&self.bell, now_ns);
+            }
             if self.hands_due_ns().is_some_and(|at| at <= now_ns) {
                 self.hands.start(now_ns);
             }

@@ -8,7 +8,7 @@ use systole_sys::wait;
 use systole_types::{ClusterResponse, Event, Input, LinkName, RequestId};
 use systole_wire::ReceivedMessage;
 
-/// Periods go to hands at most this often: a thousand groups may change one after the other.
+/// The groups' uptimes and downtimes are saved at most this often, because a thousand groups may change in a row.
 const PAUSE_NS: u64 = 500_000_000;
 
 impl Heart {
@@ -49,8 +49,8 @@ impl Heart {
         }
     }
 
-    /// Sends changed periods to be saved. Waits for `Ready`, because until then the previous daemon's periods have not
-    /// been read.
+    /// Sends changed uptimes and downtimes to be saved. Waits until the hands process is ready, because until then
+    /// those of the previous daemon have not been read.
     pub(super) fn save_periods(&mut self) {
         if self.ready
             && (self.moment_ns >= self.periods_due_ns || self.farewell_ns.is_some())

@@ -102,8 +102,8 @@ impl Heart {
             ToHeart::Periods(periods) => self.observer.restore(&self.core, periods),
             ToHeart::Stays => self.hands.detach(),
             ToHeart::Input(input) => {
-                // These messages prove that its main loop runs. A thousand of them may be queued before the liveness
-                // response.
+                // These messages prove that the main loop of the hands process runs. A thousand of them may be queued
+                // before the liveness response.
                 if matches!(input, Input::JobDone { .. } | Input::Reply(NetworkResponse::Probed { .. })) {
                     self.hang.answered();
                 }

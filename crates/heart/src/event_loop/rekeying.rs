@@ -27,7 +27,9 @@ impl Heart {
 
     fn keys_read(&mut self, read: anyhow::Result<NodeKeys>) {
         let read = read.map_err(|error| format!("{error:#}")).map(|NodeKeys { keys, protection, unkept }| {
-            unkept.into_iter().for_each(|why| self.hands.log(LogLevel::Warn, why.to_string()));
+            if let Some(error) = unkept {
+                self.hands.log(LogLevel::Warn, error.to_string());
+            }
             self.observer.use_keys(keys.in_use());
             self.session.use_keys(keys);
             protection

@@ -14,8 +14,8 @@ impl Heart {
         }
         // Flush jobs first, so that they do not wait for signing and sending.
         self.hands.send();
-        // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
         self.last_words.observe_sent(message);
+        // A serial link queues only one heartbeat, so a retransmitted one must not count as the newest.
         let newest = message.sequence == Some(self.core.newest_beat());
         let is_beat = newest && matches!(message.body, MessageBody::Status { .. });
         let load = self.load.line(wait::monotonic_ns());

@@ -97,7 +97,7 @@ impl Pinger {
         Ok(())
     }
 
-    /// Which ping nodes have answered, each once.
+    /// Reads the pending replies, and returns the ping nodes that answered, without duplicates.
     pub fn receive(&mut self, now_ns: u64) -> Vec<NodeName> {
         let mut answered = Vec::new();
         let Pinger { echo, targets, rounds, .. } = self;

@@ -12,6 +12,7 @@ use systole_config::{ConfigSources, Configuration, Diagnostic, FileKind, Severit
 use systole_wire::KeyRing;
 
 /// A valid configuration with its keys and source files.
+#[derive(Debug)]
 pub struct LoadedConfig {
     pub configuration: Configuration,
     pub keys: KeyRing,
@@ -21,6 +22,7 @@ pub struct LoadedConfig {
 }
 
 /// The result of loading. The diagnostics describe the configuration directory, even if the fallback is used.
+#[derive(Debug)]
 pub struct LoadOutcome {
     pub found: Vec<Diagnostic>,
     pub files: Result<LoadedConfig, LoadError>,

@@ -52,7 +52,9 @@ impl<T: Send + 'static, E: From<io::Error> + Send + 'static> BackgroundWork<T, E
         let work = move || {
             // The receiver may have been dropped.
             let _ = tell.send(work());
-            bell.iter().for_each(WakeEvent::notify);
+            if let Some(bell) = &bell {
+                bell.notify();
+            }
         };
         let thread = std::thread::Builder::new().name("background".into()).stack_size(STACK).spawn(work);
         thread

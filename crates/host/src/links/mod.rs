@@ -54,6 +54,7 @@ pub enum LinkError {
 }
 
 /// All heartbeat links of this node.
+#[derive(Debug)]
 pub struct LinkSet {
     slots: Vec<LinkSlot>,
     batch: DatagramBatch,
@@ -69,6 +70,7 @@ pub struct LinkSet {
 }
 
 /// A received frame.
+#[derive(Debug)]
 pub struct ReceivedFrame {
     pub link: LinkName,
     /// The source address, or `None` on a serial link.
@@ -79,6 +81,7 @@ pub struct ReceivedFrame {
     pub read: Result<Option<ReceivedMessage>, (DecodeError, Option<RejectedFrame>)>,
 }
 
+#[derive(Debug)]
 struct LinkSlot {
     medium: LinkConfig,
     link: LinkName,
@@ -94,6 +97,7 @@ struct LinkSlot {
     look_at_ns: u64,
 }
 
+#[derive(Debug)]
 enum LinkTransport {
     Closed,
     Opening(BackgroundWork<LinkTransport>),
@@ -102,6 +106,7 @@ enum LinkTransport {
 }
 
 /// A link has opened or failed.
+#[derive(Debug)]
 pub struct LinkStateChange {
     pub link: LinkName,
     pub open: bool,
@@ -109,7 +114,7 @@ pub struct LinkStateChange {
 }
 
 impl LinkSet {
-    /// Creates the links, all closed. `bell` is signalled when an attempt to open one finishes.
+    /// Creates the links, all closed. The event is signalled when an attempt to open one finishes.
     pub fn new(configuration: &Configuration, fallback: ResolverFallback, bell: WakeEvent) -> LinkSet {
         let slot = |m: &LinkConfig| LinkSlot {
             medium: m.clone(),
@@ -180,7 +185,7 @@ impl LinkSet {
         result.err().and_then(|e| self.broken(index, &e))
     }
 
-    /// Is a serial line open?
+    /// Returns true if any serial link is open.
     pub fn has_serial_link(&self) -> bool {
         self.slots.iter().any(|slot| matches!(slot.line, LinkTransport::Serial(_)))
     }
@@ -296,8 +301,8 @@ impl LinkSet {
         self.change(index)
     }
 
-    /// Returns the link state for the core. All media on one interface form one link, which is open while any of them
-    /// is.
+    /// Returns the link state for the core. All ha.cf directives for one interface form one link, which is open while
+    /// any of their sockets is.
     fn change(&self, index: usize) -> LinkStateChange {
         let link = self.slots[index].link.clone();
         let beside: Vec<&LinkSlot> = self.slots.iter().filter(|slot| slot.link == link).collect();
@@ -323,8 +328,8 @@ fn receive_datagrams(
     let mut more = true;
     while more && count < BURST && total < BURST_BYTES {
         more = udp.receive(batch, |bytes, received| {
-            count = count + 1;
-            total = total + bytes.len();
+            count += 1;
+            total += bytes.len();
             if bytes != own {
                 each(bytes, received);
             }

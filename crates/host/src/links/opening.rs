@@ -74,7 +74,8 @@ impl LinkSet {
         }
     }
 
-    /// Unicast media of one device and port share one receiving socket: the kernel would spread datagrams over two.
+    /// Makes unicast links on the same interface and port share one receiving socket, because the kernel would spread
+    /// the datagrams over two.
     fn share_receiver(&self, index: usize, line: LinkTransport) -> LinkTransport {
         let place = |slot: &LinkSlot| match &slot.medium {
             LinkConfig::Ucast { device, port, .. } => Some((device.clone(), *port, false)),

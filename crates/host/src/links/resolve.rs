@@ -13,8 +13,8 @@ use systole_config::GATEWAY;
 /// The source of addresses when the built-in resolver fails.
 #[derive(Debug, Clone)]
 pub enum ResolverFallback {
-    /// The system's resolver. That of a static executable has no NSS modules, and handles several name servers
-    /// differently.
+    /// Ask the system's resolver through `getent`. The resolver built into a static executable has no NSS modules, and
+    /// handles several name servers differently.
     Getent,
     /// The addresses saved in this state directory. Used by the heart process, which must not start programs.
     Stored(PathBuf),
@@ -51,6 +51,7 @@ fn getent(host: &str) -> Vec<IpAddr> {
 }
 
 /// The state of a non-blocking lookup.
+#[derive(Debug)]
 pub enum HostLookup {
     Idle,
     UnderWay(BackgroundWork<IpAddr>),

@@ -30,6 +30,7 @@ const WAITING_MAX: usize = 16;
 const READ_MAX: usize = 16 * 1024;
 
 /// A serial link with its receive buffer and send queue.
+#[derive(Debug)]
 pub struct SerialTransport {
     link: SerialLink,
     stream: TextStream,
@@ -45,11 +46,13 @@ pub struct SerialTransport {
 }
 
 /// The state change that a flush detected.
+#[derive(Debug)]
 pub enum FlowChange {
     /// No change.
     Same,
     /// The link has just become stuck.
     Stuck,
+    /// A stuck link accepts data again.
     Moving,
 }
 
@@ -100,7 +103,7 @@ impl SerialTransport {
     /// Writes as much as the link accepts.
     ///
     /// # Errors
-    /// The line is gone (hang-up, unplugged adapter).
+    /// Fails if the device has hung up or was unplugged.
     pub fn flush(&mut self, now_ns: u64) -> io::Result<FlowChange> {
         while self.has_more() {
             if self.written == 0 && self.link.queued_output()? > self.queue_max {
@@ -111,7 +114,10 @@ impl SerialTransport {
                 0 => return self.blocked(now_ns),
                 _ if self.stuck => return self.moves_again(),
                 // Any progress means that the link is not stuck, however long the queue is.
-                n => (self.written, self.blocked_since_ns) = (self.written + n, None),
+                n => {
+                    self.written += n;
+                    self.blocked_since_ns = None;
+                }
             }
             if self.written >= self.current.len() {
                 self.current.clear();
@@ -164,7 +170,7 @@ impl SerialTransport {
     /// Reads the available bytes, and calls `each` for every decoded or rejected frame.
     ///
     /// # Errors
-    /// The line is gone.
+    /// Fails if the device has hung up or was unplugged.
     pub fn read(
         &mut self,
         session: &mut WireSession,

@@ -1,4 +1,4 @@
-//! Tests the state of a link that several media share.
+//! Tests the state of a link that consists of several sockets on one interface.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;

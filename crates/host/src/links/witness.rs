@@ -13,7 +13,7 @@ use systole_wire::WireSession;
 
 /// The witness's name is resolved again after this long without a response.
 const LOOK_AGAIN_NS: u64 = 5_000_000_000;
-/// Datagrams that are read in one go. A flood must not hold the beats up.
+/// The most datagrams read at once, so that a flood cannot delay the heartbeats.
 const BURST: usize = 64;
 /// The size limit of a response, which only acknowledges one heartbeat.
 const ANSWER_MAX: usize = 1024;
@@ -71,6 +71,7 @@ impl WitnessEndpoint {
 }
 
 /// A socket to the witness that is reopened when necessary.
+#[derive(Debug)]
 pub struct WitnessChannel {
     place: WitnessEndpoint,
     fallback: ResolverFallback,

@@ -83,7 +83,8 @@ pub fn node(paths: &Paths) -> String {
 /// fallback for when the daemon's saved copy is missing or unreadable, because a process's start time is accurate to
 /// only 10 ms.
 pub fn changed_files(paths: &Paths, pid: u32) -> Vec<&'static str> {
-    let (directory, accepted) = (paths.config(), accepted::directory(&paths.state_dir));
+    let directory = paths.config();
+    let accepted = accepted::directory(&paths.state_dir);
     let is_newer = |name: &str| {
         let written = fs::metadata(directory.join(name)).and_then(|file| file.modified());
         written.ok().zip(began(pid)).is_some_and(|(written, began)| written > began)

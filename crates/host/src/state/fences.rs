@@ -16,7 +16,8 @@ fn store(state_dir: &Path) -> StateStore<DiskDirectory> {
     StateStore::new(DiskDirectory::new(state_dir), WriterProcess::Command)
 }
 
-/// `None` if the file cannot be read or is damaged, so that a reader can keep what it knew.
+/// Reads the results. Returns `None` if the file is unreadable or damaged, so that the caller can keep its previous
+/// ones.
 pub fn read(state_dir: &Path) -> Option<FenceTestResults> {
     match store(state_dir).read(FENCES) {
         FileContent::Absent => Some(FenceTestResults::new()),
@@ -25,7 +26,7 @@ pub fn read(state_dir: &Path) -> Option<FenceTestResults> {
     }
 }
 
-/// Replaces the result of one device, and forgets its refusal.
+/// Stores a device's test result, and clears any failure that the daemon recorded for it.
 ///
 /// # Errors
 /// Fails if the file cannot be written.
@@ -36,12 +37,13 @@ pub fn record(state_dir: &Path, fingerprint: String, result: FenceTestResult) ->
     store(state_dir).replace(FENCES, grants::text(&all).as_bytes())
 }
 
-/// Why that device did not switch when the daemon last needed it.
+/// Returns the device's error from the daemon's last attempt to fence with it, if that failed.
 pub fn refusal(all: &FenceTestResults, fingerprint: &str) -> Option<String> {
     if let FenceTestResult::Failed(why) = all.get(&refusal_key(fingerprint))? { Some(why.clone()) } else { None }
 }
 
-/// Records a refusal, or its end. It is kept apart from a failed test, because the daemon goes on trying such a device.
+/// Records that a real fence attempt failed, or clears that with `None`. This is stored separately from a failed test,
+/// because the daemon keeps trying such a device.
 ///
 /// # Errors
 /// Fails if the file cannot be written.

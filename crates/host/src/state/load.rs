@@ -33,7 +33,7 @@ pub(super) fn read_parsed<D: StateDisk, T>(
     }
 }
 
-/// Returns the identity with the next generation and the peers' state, and any warnings. `place` is the directory to
+/// Returns the identity with the next generation and the peers' state, and any warnings. The path is the directory to
 /// name in warnings, `now_s` is Unix time in seconds, and `fresh` generates a UUID.
 ///
 /// # Errors

@@ -107,6 +107,7 @@ impl<D: StateDisk> StateStore<D> {
     /// Checks that the file system has space and is writable.
     ///
     /// # Errors
+    /// Fails if it is full, read-only or inaccessible.
     pub fn has_room(&self) -> io::Result<()> {
         self.disk.has_room()
     }

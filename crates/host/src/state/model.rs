@@ -38,7 +38,7 @@ struct EntryChange {
     name: String,
     file: Option<usize>,
     synced: bool,
-    /// A sync failed after it; a later one does not cover it.
+    /// A directory sync failed after this change, so later syncs do not make it durable.
     lost_sight: bool,
 }
 
@@ -61,6 +61,7 @@ pub struct DiskModel {
 }
 
 impl DiskModel {
+    /// Creates a disk with this content, which will fail as specified.
     pub fn new(medium: &DiskImage, trouble: InjectedFault) -> DiskModel {
         let file = |content: &Vec<u8>| ModelFile { content: content.clone(), dirty: false, lying: false };
         let files = medium.values().map(file).collect();

@@ -14,6 +14,11 @@ use systole_types::{ClaimState, Fitness, LeaderState, UnknownLocation, WarmState
 /// If more groups than this have the same problems, they are reported together.
 const MAX_SEPARATE_GROUPS: usize = 3;
 
+/// Explains the term "leader" in messages.
+const FOLLOW_HINT: &str = "with `#@ follow=`, the group runs where the application reports that it is the primary";
+/// Explains the term "warm" in messages.
+const WARM_HINT: &str = "with `warm=yes`, services must already be running on the standby";
+
 /// Returns the problems of one group.
 pub fn group_problems(group: &GroupStatus) -> Vec<StatusProblem> {
     of_groups(std::slice::from_ref(group), wall_ms())
@@ -125,12 +130,13 @@ impl ReportedGroup<'_> {
             Some(FollowStatus { lead: LeaderState::Unclear, said }) if group.here.runs() => {
                 all.push(degraded!(
                     "{name} stays here until another node becomes the leader; the leader check is inconclusive: \
-                     {said}"
+                     {said} ({FOLLOW_HINT})"
                 ));
             }
             Some(FollowStatus { lead: LeaderState::Unclear, said }) if !group.owners.is_empty() => {
                 all.push(degraded!(
-                    "{name} cannot move to this node, because the leader check is inconclusive: {said}"
+                    "{name} cannot move to this node, because the leader check is inconclusive: {said} \
+                     ({FOLLOW_HINT})"
                 ));
             }
             _ => {}
@@ -232,7 +238,7 @@ impl ReportedGroup<'_> {
             }
             (Some(wait), _) => format!("{}; {}", waiting(wait, *now_ms), shortcut(wait).unwrap_or(why)),
             (_, Some(FollowStatus { lead, said })) if *lead != LeaderState::Here => {
-                format!("it is waiting for a leader, and on this node {said}")
+                format!("it is waiting for a leader, and on this node {said} ({FOLLOW_HINT})")
             }
             _ => why,
         };
@@ -273,7 +279,8 @@ impl ReportedGroup<'_> {
             }
             Fitness::Failed => degraded!("{name} failed here; fix the cause, then run: systole cleanup{word}"),
             Fitness::NoCarrier => degraded!("{name} cannot run here: its interface has no carrier"),
-            // Only the leader can run such a group, so this is not a problem.
+            // A group with `follow=` runs only where the followed service is the leader, so this is normal on a
+            // standby.
             Fitness::Unable if group.follows.as_ref().is_some_and(|follows| follows.lead != LeaderState::Here) => {
                 return None;
             }
@@ -282,12 +289,12 @@ impl ReportedGroup<'_> {
             }
             Fitness::Unable if group.warm.as_ref().is_some_and(|warm| warm.here == WarmState::Unknown) => {
                 degraded!(
-                    "the warm services of {name} are not checked yet; during maintenance, the check waits until \
-                     it ends"
+                    "the warm services of {name} are not checked yet ({WARM_HINT}); during maintenance, the \
+                     check waits until it ends"
                 )
             }
             Fitness::Unable if group.warm.is_some() => {
-                degraded!("{name} cannot fail over to this node: its warm service is not ready here")
+                degraded!("{name} cannot fail over to this node: its warm service is not ready here ({WARM_HINT})")
             }
             Fitness::Unable
                 if let Some(PartitionStatus::NoVote { silent } | PartitionStatus::RunsOn { node: silent, .. }) =

@@ -1,4 +1,4 @@
-//! Problems with safeguards. See `systole_core::readiness` for the underlying checks.
+//! Problems with safeguards. See `systole_types::readiness` for the underlying checks.
 
 use super::quorum::quorum_problems;
 use super::{StatusProblem, degraded};
@@ -9,7 +9,8 @@ use systole_types::status::GroupStatus;
 use systole_types::{ClaimState, ClusterStatus, Fitness};
 
 pub(super) fn problems(status: &ClusterStatus) -> Vec<StatusProblem> {
-    // These name the voter at fault, and are all that a daemon of an earlier version reports.
+    // Prefer the quorum's own problems to its safeguard check: they name the voter at fault, and older daemons report
+    // nothing else.
     let of_voters = status.quorum.as_ref().map(quorum_problems).unwrap_or_default();
     let is_news = |check: &&SafeguardCheck| match check.safeguard {
         Safeguard::Quorum => of_voters.is_empty(),

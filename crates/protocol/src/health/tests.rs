@@ -57,15 +57,19 @@ fn troubleshooting_page_covers_every_problem_and_quotes_only_real_messages() {
     let quoted = quotations(&manual);
     let section =
         |message: &str| quoted.iter().find(|(_, quotation)| quotes(quotation, message)).map(|(heading, _)| *heading);
-    let sources = ["systole", "core", "config", "sys"].map(|name| sources(&crates().join(name).join("src"))).concat();
+    let names = [
+        "config", "core", "drivers", "guard", "hands", "heart", "host", "protocol", "replica", "sys", "systole",
+        "systoled", "types",
+    ];
+    let sources = names.map(|name| sources(&crates().join(name).join("src"))).concat();
     let all = |opening| sources.iter().flat_map(move |(_, code)| sentences(code, opening));
     assert!(
         all("down!(").count() > 5 && all("degraded!(").count() > 20,
         "the macros that create the messages have changed"
     );
 
-    let details =
-        sources.iter().filter(|(path, _)| path.ends_with("protocol/detail.rs")).flat_map(|(_, code)| strings(code));
+    let (_, detail_code) = sources.iter().find(|(path, _)| path.ends_with("protocol/src/detail.rs")).unwrap();
+    let details = strings(detail_code);
     let said = all("down!(").chain(all("degraded!(")).chain(details.filter(|text| text.split(' ').count() > 7));
     let mut faults: Vec<String> =
         said.filter(|text| section(text).is_none()).map(|text| format!("no row: {text}")).collect();

@@ -18,8 +18,8 @@ use systole_sys::wait::{monotonic_ns, wall_ms};
 use systole_types::{Generation, Message, Moment};
 use systole_wire::{MessageStamp, WireSession};
 
-/// After a failed search, frames from unknown senders are dropped for this multiple of its duration. A flood then uses
-/// at most a tenth of the CPU, and known nodes are still served.
+/// After trying all pairs' keys on a frame in vain, frames from unknown senders are dropped for this multiple of the
+/// time that took. A flood then uses at most a tenth of the CPU, and known nodes are still served.
 const REST: u32 = 9;
 /// The rate limit for logging frames that match no pair.
 const COMPLAINTS: (usize, Duration) = (1, Duration::from_secs(60));

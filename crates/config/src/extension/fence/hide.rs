@@ -48,7 +48,9 @@ pub(crate) fn hide(found: &mut [Diagnostic]) {
             if !DISCREET.contains(&diagnostic.code) {
                 "cannot parse this line (details are hidden because it may contain a password)"
                     .clone_into(&mut diagnostic.message);
-                (diagnostic.label, diagnostic.notes, diagnostic.fix) = Default::default();
+                diagnostic.label.clear();
+                diagnostic.notes.clear();
+                diagnostic.fix = None;
             }
         }
     }

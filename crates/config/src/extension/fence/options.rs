@@ -70,7 +70,10 @@ fn parse_option(token: &SettingToken) -> Result<(String, SecretValue), FenceOpti
     if token.quotes == Quotes::Unclosed {
         return Err(FenceOptionError::UnclosedQuote);
     }
-    let value = name_and_value(&token.word.text).filter(|_| !is_literal(token)).map_or(written, |(_, value)| value);
+    let value = match name_and_value(&token.word.text) {
+        Some((_, unquoted)) if !is_literal(token) => unquoted,
+        _ => written,
+    };
     let value = match value.strip_prefix('@') {
         Some(path) if path.starts_with('/') => SecretValue::File(path.into()),
         Some(_) => return Err(FenceOptionError::RelativePath),

@@ -33,7 +33,8 @@ pub(super) fn place(word: &str) -> Option<&str> {
 }
 
 impl EtcdConfig {
-    /// Each member may repeat the scheme, as in the `--endpoints` of etcdctl.
+    /// Parses the member list and the key prefix. Each member may repeat the scheme, as in the `--endpoints` of
+    /// etcdctl.
     pub(super) fn parse(place: &str) -> Result<EtcdConfig, &'static str> {
         let scheme = place.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
         let scheme = scheme.filter(|scheme| scheme == "http" || scheme == "https").ok_or(FORM)?;

@@ -17,7 +17,8 @@ const FORMS: &str = "a witness is one of: NAME, NAME ADDRESS, ssh:USER@HOST/DIRE
      s3:https://HOST/BUCKET/PREFIX, etcd:https://HOST,HOST,HOST/PREFIX";
 /// The minimum interval between checks of a store, which is otherwise checked once per deadtime.
 const STORE_EVERY: Duration = Duration::from_secs(2);
-/// An object store bills each request. With this period its failure still shows within 30 s.
+/// The interval between checks of an S3 witness. It is long because each request is billed, but still reveals a failure
+/// within 30 s.
 const BUCKET_EVERY: Duration = Duration::from_secs(25);
 /// Test writes to etcd are rare: each stays in its history until compaction, and etcd is known to be atomic.
 const ETCD_CHALLENGE_EVERY: Duration = Duration::from_secs(600);
@@ -214,7 +215,10 @@ fn ssh(text: &str) -> Result<StoreLocation, &'static str> {
 fn s3(text: &str, second: Option<&str>) -> Result<StoreLocation, &'static str> {
     let (scheme, rest) = text.split_once("://").unwrap_or_default();
     let scheme = scheme.to_ascii_lowercase();
-    let (place, rest) = rest.split_once('/').filter(|_| scheme == "https" || scheme == "http").unwrap_or_default();
+    let (place, rest) = match scheme.as_str() {
+        "https" | "http" => rest.split_once('/').unwrap_or_default(),
+        _ => ("", ""),
+    };
     if place.contains('@') {
         return Err("do not put S3 credentials in ha.cf: `systole witness setup` prompts for them");
     }

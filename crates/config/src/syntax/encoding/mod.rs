@@ -168,7 +168,10 @@ fn normalise_line_endings(text: &mut [u8], kind: FileKind) -> LoneCarriageReturn
     let mut remark = false;
     for at in 0..text.len() {
         match (text[at], text.get(at + 1), text.get(at + 2)) {
-            (b'\n', ..) => (line, remark) = (line + 1, false),
+            (b'\n', ..) => {
+                line += 1;
+                remark = false;
+            }
             (b'#', ..) => remark = true,
             // Some file transfers produce `CR CR LF`. Treat the first CR as a space.
             (b'\r', Some(b'\r'), Some(b'\n')) => text[at] = b' ',
@@ -204,8 +207,8 @@ fn strip_colours(text: &mut Vec<u8>) -> bool {
             continue;
         }
         text[kept] = text[at];
-        kept = kept + 1;
-        at = at + 1;
+        kept += 1;
+        at += 1;
     }
     let found = kept < text.len();
     text.truncate(kept);

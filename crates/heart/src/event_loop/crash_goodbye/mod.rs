@@ -1,5 +1,5 @@
-//! Keeps the hands process supplied with a current goodbye, which it sends if this process crashes. See
-//! hands/src/final_heartbeat.rs.
+//! Keeps the hands process supplied with a current goodbye: the final heartbeat that it sends to the peers if the heart
+//! process crashes.
 
 use super::Heart;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ pub struct GoodbyeTracker {
     stale: bool,
     /// The last heartbeat sent, and its generation.
     beat: Option<(Option<Generation>, Arc<Beat>)>,
-    /// From this sequence number on, the goodbye's numbers are no longer far enough ahead.
+    /// The goodbye uses future sequence numbers. It must be replaced when our heartbeats reach this one.
     until: Sequence,
     /// The earliest time for the next update.
     rests_until_ns: u64,

@@ -12,17 +12,19 @@ const ADDRESSES_MAX: usize = 8;
 const PAUSE_NS: u64 = 100_000_000;
 
 /// The state of one peer.
+#[derive(Debug)]
 struct PeerSource {
     node: NodeName,
     /// The source addresses of authenticated frames.
     addresses: BTreeSet<IpAddr>,
-    /// The newest frame on each medium, by its index.
+    /// The generation and sequence number of the newest frame on each link, by link index.
     newest: BTreeMap<usize, (Option<Generation>, Option<Sequence>)>,
     /// When a rejected frame was last forwarded: from an unknown address, and from a known one.
     passed_ns: [Option<u64>; 2],
 }
 
 /// The source addresses of all peers.
+#[derive(Debug)]
 pub struct PeerSources {
     others: Vec<PeerSource>,
     pause_ns: u64,
@@ -61,8 +63,8 @@ impl PeerSources {
         senders
     }
 
-    /// A frame with a valid signature has arrived on that medium. Anybody can replay an old one, so only a new one shows where its
-    /// node is.
+    /// Learns a peer's address from an authenticated frame. Only a new frame counts, because an old one can be replayed
+    /// from any address.
     pub fn received(&mut self, medium: usize, message: &Message, from: IpAddr) {
         let Some(sender) = self.others.iter_mut().find(|sender| sender.node == message.from) else { return };
         let number = (message.generation, message.sequence);

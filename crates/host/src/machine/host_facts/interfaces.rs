@@ -104,7 +104,7 @@ mod tests {
             ] {
                 assert_eq!(others(name), expected, "{name}");
             }
-            // From here on, `found` reads a /sys that belongs to another namespace.
+            // From here on, `list` reads a /sys that belongs to another namespace.
             ip("link add apart0 type veth peer name apart0x");
             ip("link set apart0x up");
             // Imitate `dummy0` and `ifb0`, which not every kernel supports.

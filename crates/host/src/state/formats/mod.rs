@@ -1,4 +1,5 @@
-//! The formats of `hb_generation`, `hb_uuid` and `life`, and the line checksum of Systole's own state files.
+//! The formats of the generation file, the UUID file and their backup, and the line checksum of Systole's own state
+//! files.
 
 use systole_types::{Generation, Uuid};
 
@@ -29,12 +30,12 @@ pub fn uuid(bytes: &[u8]) -> Option<Uuid> {
     <[u8; 16]>::try_from(bytes).ok().map(Uuid).filter(|uuid| !uuid.is_nil())
 }
 
-/// Content of `life`: one line of identity, generation and checksum.
+/// Formats the identity backup: one line with UUID, generation and checksum.
 pub fn life_text(life: &StoredIdentity) -> String {
     with_checksum(&format!("{} {}", life.uuid, life.generation.0))
 }
 
-/// Reads `life`.
+/// Parses the identity backup. Returns `None` if it is damaged.
 pub fn life(bytes: &[u8]) -> Option<StoredIdentity> {
     let (uuid, generation) = verify_checksum(std::str::from_utf8(bytes).ok()?.strip_suffix('\n')?)?.split_once(' ')?;
     let digits = u128::from_str_radix(&uuid.replace('-', ""), 16).ok()?;

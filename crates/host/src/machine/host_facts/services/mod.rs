@@ -82,7 +82,7 @@ pub fn enabled(catalogue: &ResourceCatalogue) -> Vec<String> {
     found.into_iter().collect()
 }
 
-/// `S02apache2` of a runlevel directory starts `apache2`.
+/// Lists the services that a runlevel directory starts: the link `S02apache2` yields `apache2`.
 fn started_in(runlevel: &Path) -> impl Iterator<Item = String> {
     entries(runlevel).filter_map(|path| {
         let name = name(&path);
