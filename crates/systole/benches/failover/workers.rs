@@ -165,7 +165,7 @@ impl RunStart {
             Ok(values) => (values, None),
             Err(error) => {
                 // Instability is a result for another product, but a bug in Systole.
-                let restless = error.downcast_ref::<UnstablePair>().filter(|_| !planned.case.peer.is_ours());
+                let restless = if planned.case.peer.is_ours() { None } else { error.downcast_ref::<UnstablePair>() };
                 let values = restless.map(|restless| (UNSTABLE.to_owned(), restless.within.as_secs_f64()));
                 (values.into_iter().collect(), Some(format!("{error:#}")))
             }

@@ -61,7 +61,7 @@ fn take(pair: &mut BenchmarkPair, owner: PairSide, count: u32) -> Result<f64> {
     let all = count as usize;
     let last_ns = pair.until("all addresses on the other node", |_| {
         let announced = pair.eye.announced(cut_ns);
-        Ok(announced.last().map(|(_, at)| *at).filter(|_| announced.len() >= all))
+        Ok(if announced.len() >= all { announced.last().map(|(_, at)| *at) } else { None })
     })?;
     let verdict_ns = pair.until("`peer_dead` in the standby's log", |_| {
         let stamps = pair.logged(taker, "peer_dead").into_iter().map(clock::of_log);

@@ -82,7 +82,7 @@ impl BenchmarkPair {
         let owner = self.until("both nodes online, all links up and one active node", |pair| {
             let first = owner(&pair.alpha)?;
             let second = owner(&pair.beta)?;
-            Ok(first.filter(|_| first == second))
+            Ok(if first == second { first } else { None })
         })?;
         let from = Instant::now();
         self.until("100 consecutive responses", |pair| {
@@ -114,5 +114,5 @@ fn owner(member: &DaemonNode) -> Result<Option<PairSide>> {
     let status = StatusJson::of(&member.node)?;
     let owns =
         |side: &PairSide| status.groups.iter().all(|group| group.fitness == "fit" && group.owners == [side.name()]);
-    Ok(PairSide::BOTH.into_iter().find(owns).filter(|_| status.is_settled()))
+    Ok(if status.is_settled() { PairSide::BOTH.into_iter().find(owns) } else { None })
 }

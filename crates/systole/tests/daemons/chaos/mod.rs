@@ -65,7 +65,8 @@ fn run(seed: u64, span: Duration) {
         member.node.routed_by("192.168.1.254").unwrap();
     }
     pair.up();
-    let (start, mut costs) = (Instant::now(), BTreeMap::<String, FaultCost>::new());
+    let start = Instant::now();
+    let mut costs = BTreeMap::<String, FaultCost>::new();
     for turn in 1.. {
         if start.elapsed() >= span {
             break;

@@ -32,7 +32,7 @@ fn answered(member: &TestNode, key: &str) -> bool {
 /// The age of the last heartbeat of alpha on beta, while alpha counts as alive.
 fn silence(pair: &TestPair) -> Option<Duration> {
     let alpha = pair.beta.status().node("alpha");
-    alpha.last_beat_ms.filter(|_| alpha.state == "active").map(Duration::from_millis)
+    if alpha.state == "active" { alpha.last_beat_ms.map(Duration::from_millis) } else { None }
 }
 
 #[test]

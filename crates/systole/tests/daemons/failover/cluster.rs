@@ -141,6 +141,16 @@ fn killed_hands_are_replaced_and_the_page_is_not_interrupted() {
 }
 
 #[test]
+fn hands_process_has_its_own_name_and_keeps_its_command_line() {
+    let mut pair = patient_pair("on", HARESOURCES);
+    pair.up();
+    let processes = pair.alpha.node.processes().unwrap();
+    // A child between fork and exec has the same command line, but the name of the thread that started it.
+    let found = processes.iter().any(|process| process.name == "systole-hands" && process.line == "systole hands");
+    assert!(found, "{processes:?}");
+}
+
+#[test]
 fn hands_that_hang_are_replaced_and_the_service_comes_back_where_it_was() {
     let mut pair = pair("on", HARESOURCES).with_times(5, 60);
     pair.up();
@@ -167,7 +177,7 @@ fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
     pair.up();
     let from = Instant::now();
     let disk = |pair: &TestPair, how: &str| {
-        let done = pair.alpha.node.sh(&format!("mount -o remount,bind,{how} /opt/systole/bin/systole")).unwrap();
+        let done = pair.alpha.node.sh(&format!("mount -o remount,bind,{how} /opt/systole/bin/systoled")).unwrap();
         assert_eq!(done.code(), Some(0), "{}", done.err);
     };
     disk(&pair, "noexec");

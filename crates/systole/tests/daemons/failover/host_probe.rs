@@ -23,7 +23,7 @@ pub fn host_probe_status(pair: &TestPair) -> Value {
     crate::support::control_socket::status(&pair.beta.node)["nodes"][0]["silence"]["pulse"].clone()
 }
 
-/// Waits for the page of beta, and returns how long there was none.
+/// Waits until beta serves, and returns the length of the outage.
 pub fn taken_over(pair: &TestPair, from: Instant) -> Duration {
     pair.page("beta", from);
     let outage = pair.prober.look(|seen| seen.moved(from, "beta")).unwrap();

@@ -55,7 +55,7 @@ fn package(directory: &Path, version: &str) -> PathBuf {
     let script = r#"set -eu
         mkdir -p "$1/DEBIAN" "$1/usr/bin" "$1/usr/sbin" "$1/lib/systemd/system"
         strip -o "$1/usr/bin/systole" "$2"
-        ln -s ../bin/systole "$1/usr/sbin/systoled"
+        strip -o "$1/usr/sbin/systoled" "$7"
         cp "$3"/*.service "$1/lib/systemd/system/"
         install -D -m 755 -t "$1/usr/lib/systole/resource.d" "$3"/resource.d/*
         strip -o "$1/usr/lib/systole/systole-replica" "$6"
@@ -72,7 +72,8 @@ fn package(directory: &Path, version: &str) -> PathBuf {
         .arg(packaging)
         .arg(&package)
         .arg(version)
-        .arg(crate::postgresql::driver());
+        .arg(crate::postgresql::driver())
+        .arg(crate::support::systoled());
     let made = command.output().unwrap();
     assert!(made.status.success(), "strip and dpkg-deb are needed: {made:?}");
     package

@@ -44,7 +44,7 @@ pub fn boot_without_files(others: &[(&str, &str)]) -> Throwaway {
     let program = Path::new(env!("CARGO_BIN_EXE_systole"));
     let systemd = Throwaway::boot(
         &[&files[..], others].concat(),
-        &[("/usr/sbin/systoled", program), ("/usr/bin/systole", program)],
+        &[("/usr/sbin/systoled", crate::support::systoled().as_path()), ("/usr/bin/systole", program)],
     );
     for line in [
         "ip link set lo up",

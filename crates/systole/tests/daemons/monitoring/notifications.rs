@@ -34,13 +34,13 @@ pub fn wait_until_at_rest(pair: &TestPair) {
     });
 }
 
-/// The first lines of all notices, those of alpha first.
+/// Returns the first line of each notification, alpha's first.
 fn titles(pair: &TestPair) -> Vec<String> {
     let all = [notifications(&pair.alpha), notifications(&pair.beta)].concat();
     all.iter().map(|notice| notice.lines().next().unwrap().to_owned()).collect()
 }
 
-/// A pair that runs, with one group that people call shop. The notification of its start is sent and forgotten.
+/// Starts a pair with one group named shop, and discards the notification of its start.
 fn shop(media: &str, failback: &str) -> TestPair {
     // A preflight check would report a broken Apache in the middle of another story.
     shop_with_preflight(media, failback, Duration::from_secs(3600))

@@ -96,7 +96,7 @@ fn drill_restores_the_placement_even_if_killed() {
     pair.settled("alpha");
     pair.wait("its word", |pair| Ok(pair.alpha.daemon_log().contains("A drill was interrupted")));
 
-    // With the peer gone nothing is tried.
+    // A drill is refused while the peer is down.
     pair.beta.power_cut();
     pair.wait("alpha to know it", |pair| Ok(pair.alpha.sees("beta") == "dead"));
     let refused = pair.alpha.systole(&["drill", "--yes"]);

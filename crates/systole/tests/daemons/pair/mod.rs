@@ -130,7 +130,7 @@ impl TestPair {
         self.beta.record = on;
     }
 
-    /// Sets a fixed timer of the product (src/timer.rs) for the daemons that are started after this call.
+    /// Sets a fixed timer (see `systole_host::timer`) for the daemons that are started after this call.
     pub fn set_timer(&mut self, name: &str, length: Duration) {
         for member in self.both_mut() {
             member.timers += &format!("{name}={},", length.as_millis());
@@ -186,7 +186,7 @@ impl<M: Logs> TestPair<M> {
         }
     }
 
-    /// Waits for a good page of `who` after `from`.
+    /// Waits until the client gets a successful response from node `who` after `from`.
     pub fn page(&self, who: &str, from: Instant) {
         self.first_page(who, from).unwrap();
     }
@@ -196,7 +196,7 @@ impl<M: Logs> TestPair<M> {
         self.settled_after(who, self.steady);
     }
 
-    /// Waits until `who` has given `count` pages in a row, and holds the address alone.
+    /// Waits until `who` has answered `count` consecutive requests and is the only node with the address.
     pub fn settled_after(&self, who: &str, count: usize) {
         let from = Instant::now();
         self.wait(&format!("{count} pages in a row of {who}, sole holder"), |pair| {
@@ -204,12 +204,12 @@ impl<M: Logs> TestPair<M> {
         });
     }
 
-    /// Has `who` given every page of the last second, all of them after `from`?
+    /// Returns whether `who` has answered every request of the last second, all of them after `from`.
     pub fn serves(&self, who: &str, from: Instant) -> bool {
         self.prober.look(|seen| seen.steady(from, who, self.steady))
     }
 
-    /// Waits until `who` has answered a second long, even if another holds the address behind a silent port.
+    /// Waits until `who` has served for a second, even if an isolated peer also holds the address.
     pub fn answering(&self, who: &str) {
         let from = Instant::now();
         self.wait(&format!("{} pages in a row of {who}", self.steady), |pair| Ok(pair.serves(who, from)));

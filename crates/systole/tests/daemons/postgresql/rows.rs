@@ -78,17 +78,17 @@ impl Rows {
         Rows { book, network, clients }
     }
 
-    /// In the order of their confirmation.
+    /// Returns the committed rows in commit order.
     pub fn confirmed(&self) -> MutexGuard<'_, Vec<CommittedRow>> {
         self.book.confirmed.lock().unwrap()
     }
 
-    /// Was a row confirmed that a timed client sent after that moment?
+    /// Returns whether a timed client has committed a row that it sent after `from`.
     pub fn go_on(&self, from: Instant) -> bool {
         self.confirmed().iter().rev().take_while(|row| row.at > from).any(|row| row.way.timed && row.sent > from)
     }
 
-    /// The longest time without a row of a timed client, between that moment and this one.
+    /// Returns the longest gap between the commits of timed clients since `from`.
     pub fn longest_wait(&self, from: Instant) -> Duration {
         let confirmed = self.confirmed();
         let times =
@@ -108,7 +108,7 @@ impl Rows {
         Ok(confirmed.iter().filter(|row| !there.contains(*row)).count())
     }
 
-    /// How many numbers were confirmed a second time.
+    /// Counts the row numbers that were committed twice.
     pub fn twice(&self) -> u64 {
         self.book.twice.load(Ordering::Relaxed)
     }

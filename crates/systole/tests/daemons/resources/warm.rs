@@ -119,7 +119,7 @@ fn a_hung_service_on_the_standby_is_seen_there() {
     pair.wait("the pages go on", |pair| Ok(pair.prober.look(|seen| seen.steady(from, "alpha", 50))));
 }
 
-/// Each would wait for the other: the service for the address, and the address for a node on which the service is ready.
+/// Guards against a deadlock: the service needs the address to start, and the address needs a ready service.
 #[test]
 fn a_service_that_listens_on_the_service_address_alone_is_served_all_the_same() {
     systole_lab::require_program("sysctl");

@@ -1,5 +1,5 @@
 //! Reads a daemon's status directly from its control socket, so that frequent polling spawns no processes. See
-//! `Member::shown` for the output of `systole status --json`.
+//! `TestNode::shown` for the output of `systole status --json`.
 
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
@@ -15,7 +15,9 @@ const WITHIN: Duration = Duration::from_secs(5);
 pub fn status(node: &LabNode) -> Value {
     let mut told = response(node).unwrap_or_default();
     let mut status = told["answer"]["status"].take();
-    if let Some(status) = status.as_object_mut().filter(|_| told["rivals"].is_array()) {
+    if let Some(status) = status.as_object_mut()
+        && told["rivals"].is_array()
+    {
         status.insert("rivals".to_owned(), told["rivals"].take());
     }
     status

@@ -6,6 +6,7 @@ mod stores;
 
 use crate::pair::{HARESOURCES, TIMEOUT, TestNode, pair, patient_pair, write};
 use crate::witness::{self, THIRD};
+use std::path::Path;
 use std::time::Instant;
 use systole_lab::PairSide;
 
@@ -16,15 +17,30 @@ const WITHOUT_WITNESS: usize = 2;
 const TODAY: &str = env!("CARGO_BIN_EXE_systole");
 const STATE: &str = "/var/lib/heartbeat";
 
-/// Puts a program in the place of the one that is installed there. A daemon that runs goes on as it is.
+/// Installs the version whose `systole` executable is `program`. A running daemon is not affected.
 fn install(member: &TestNode, program: &str) {
-    let kept = member.node.disk("/var/systole");
-    // The file of a running daemon is not written to.
-    let _ = std::fs::remove_file(&kept);
-    std::fs::copy(program, &kept).unwrap();
-    let place = "/opt/systole/bin/systole";
-    let done = member.node.sh(&format!("umount {place} 2>/dev/null; ln -sf /var/systole {place}")).unwrap();
-    assert_eq!(done.code(), Some(0), "{done:?}");
+    copy_executable(member, Path::new(program), "/var/systole");
+    link_command(member, "systole", "/var/systole");
+    if program == TODAY {
+        copy_executable(member, &crate::support::systoled(), "/var/systoled");
+        link_command(member, "systoled", "/var/systoled");
+    } else {
+        // Released versions have a single executable.
+        link_command(member, "systoled", "/var/systole");
+    }
+}
+
+fn copy_executable(member: &TestNode, source: &Path, destination: &str) {
+    let destination = member.node.disk(destination);
+    // The executable of a running daemon can be removed, but not overwritten.
+    let _ = std::fs::remove_file(&destination);
+    std::fs::copy(source, &destination).unwrap();
+}
+
+/// Replaces a command that the lab has mounted on the node with a link to `target`.
+fn link_command(member: &TestNode, name: &str, target: &str) {
+    let path = format!("/opt/systole/bin/{name}");
+    member.sh(&format!("umount {path} 2>/dev/null; ln -sf {target} {path}"));
 }
 
 fn released() -> Vec<String> {

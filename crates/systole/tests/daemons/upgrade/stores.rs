@@ -7,7 +7,7 @@ use crate::witness::readiness::wait_until_verified;
 use crate::witness::{STORE_TIMES, THIRD, assert_no_split_brain, says, shows, three};
 use systole_lab::PairSide;
 
-/// Its services stay where they are.
+/// Upgrades one node with a planned restart, so that its services keep running.
 fn upgrade_node(pair: &mut TestPair, side: PairSide) {
     pair.when_ready(pair.at(side), &["restart"]);
     pair.wait("its end", |pair| Ok(pair.at(side).alive().is_err()));

@@ -60,7 +60,7 @@ fn quorum_status(member: &TestNode) -> serde_json::Value {
     crate::support::control_socket::status(&member.node)["voices"].take()
 }
 
-/// Waits until all nodes of the pair that are on follow that rule.
+/// Waits until every powered-on node uses this quorum rule.
 pub fn reload_periodically(pair: &TestPair, rule: &str) {
     pair.wait(&format!("the rule {rule}"), |pair| {
         Ok(pair
@@ -71,7 +71,7 @@ pub fn reload_periodically(pair: &TestPair, rule: &str) {
     });
 }
 
-/// The switch passes nothing between the two nodes, and everything else.
+/// Blocks or unblocks the traffic between the two nodes. Both still reach all other hosts.
 pub fn split(pair: &TestPair, on: bool) {
     for member in pair.both() {
         let words =
@@ -118,7 +118,7 @@ pub fn says(member: &TestNode, words: &[&str], code: i32, text: &str) {
 pub fn shows(pair: &TestPair, member: &TestNode, code: i32, text: &str) {
     let mut last = (None, String::new());
     let shown = pair.until(text, |pair| {
-        // Each look starts a program, and other tests need the processors.
+        // Poll slowly: each poll starts a process, and other tests need the processors.
         pair.idle(std::time::Duration::from_millis(200))?;
         last = output(member, &["status", "--verbose"]);
         Ok((last.0 == Some(code) && last.1.contains(text)).then_some(()))

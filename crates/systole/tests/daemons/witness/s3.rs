@@ -79,7 +79,10 @@ fn the_removal_of_old_numbers_takes_no_time_from_a_lease() {
         minio.request("PUT", &format!("shop/ha/{number:012}"), "000000000000 alpha holds\n").unwrap();
     }
     let is_removal = |request: &MockHttpRequest| request.method == "DELETE" && request.path.contains("/ha/0");
-    let proxy = proxy(&pi, move |request| request.forward(MINIO).filter(|_| !is_removal(request)));
+    let proxy = proxy(&pi, move |request| {
+        let reply = request.forward(MINIO);
+        if is_removal(request) { None } else { reply }
+    });
     outlasts(&mut pair, |pair| {
         split(pair, true);
         pair.wait("a removal that is never answered", |_| Ok(proxy.requests().iter().any(is_removal)));

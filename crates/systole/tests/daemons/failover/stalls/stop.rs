@@ -6,7 +6,7 @@ use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use std::time::{Duration, Instant};
 
-/// Longer without a page than this is an interruption.
+/// A longer gap between responses counts as an outage.
 const INTERRUPTION: Duration = Duration::from_millis(500);
 
 /// Beyond deadtime, for the start of the service and a busy machine.
@@ -18,7 +18,7 @@ pub struct StallResult {
     pub moved: bool,
     /// The length of each outage.
     pub dark: Vec<Duration>,
-    /// The longest of them less the time in which nobody could serve.
+    /// The longest outage, minus the time in which both nodes were frozen.
     pub ours: Duration,
     /// The time from resuming the last process until the pair is stable.
     pub rest: Duration,
@@ -42,7 +42,7 @@ pub fn stop(pair: &mut TestPair, plan: &StallPlan, deadtime: Duration) -> StallR
     let until = Instant::now();
     pair.never_two(from);
     if plan.owners_heart() <= harmless(deadtime) {
-        // Nobody had a reason to take anything, and nobody else ever answered.
+        // The stall was too short to justify a failover.
         pair.undisturbed(&owner, from);
     }
     let dark = dark(pair, from, until);
@@ -105,7 +105,7 @@ fn processes(member: &mut TestNode, part: StalledProcess) -> Vec<OwnedFd> {
     all.filter_map(|pid| open(pid).ok()).collect()
 }
 
-/// The times without a page between the two moments, as the client saw it.
+/// Returns the length of each outage that the client saw between `from` and `until`.
 fn dark(pair: &TestPair, from: Instant, until: Instant) -> Vec<Duration> {
     let good: Vec<Instant> = pair.prober.look(|seen| {
         let recent = seen.answers.iter().rev().take_while(|answer| answer.done > from);

@@ -239,6 +239,8 @@ fn a_pair_that_the_shell_script_set_up_is_upgraded_node_by_node() {
     let [alpha, beta] = installed(&room, version);
     for machine in &room.machines {
         std::fs::copy(program, machine.path("/usr/bin/systole")).unwrap();
+        // In that release the daemon is a link to `systole`.
+        assert!(machine.run(&["ln", "-sf", "../bin/systole", "/usr/sbin/systoled"]).status.success());
         std::fs::write(machine.path("/usr/lib/systole/resource.d/postgresql-replica"), &script.stdout).unwrap();
     }
     room.type_blocks(&recipe("Set up", version)[..1]);
