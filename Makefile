@@ -8,7 +8,10 @@ AS_ROOT = --config 'target."cfg(unix)".runner = ["sudo", "--preserve-env"]'
 endif
 
 # Runs the tests of the target whose recipe it is in: its tier (xtask/tiers.txt), and those marked #[ignore = "make TARGET"].
-RUN_TESTS = packaging/rust.sh xtask test $@ $(SUDO)
+RUN_TESTS = scripts/rust.sh xtask test $@ $(SUDO)
+
+# The lab runs the systoled that lies beside systole, so the two are always built together.
+PROGRAMS = --package systole --package systoled
 
 # Limits a long-running target to the tests with this in their name: make stalls ONLY=starved
 export ONLY =
@@ -54,8 +57,10 @@ export DESTDIR =
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 16
 
+# `cargo run` takes one package, and would build the shared libraries a second time with other features.
 demo: setup-demo ## run two nodes with Apache on this machine, and show each kind of failover
-	packaging/rust.sh run --locked --package systole $(AS_ROOT) -- demo $(ARGS)
+	set -e; built=$$(scripts/rust.sh build --locked $(PROGRAMS) --message-format json-render-diagnostics); \
+		exec $(SUDO) "$$(printf '%s\n' "$$built" | sed -n 's|.*"executable":"\([^"]*/systole\)".*|\1|p')" demo $(ARGS)
 
 test: setup-test ## run the quick tests: unit and kernel tests, and one test with real daemons for each mechanism
 	$(RUN_TESTS)
@@ -68,9 +73,9 @@ test-manual: setup-test-full ## run the commands of the French tutorial and the 
 
 upgrade: setup-test setup-deb ## test mixed pairs and the package upgrade for each released version
 	$(RUN_TESTS)
-	set -e; for commit in $(RELEASED); do packaging/released-deb.sh $$commit $$(cargo xtask earlier $$commit systole); done
-	SYSTOLE_PROGRAM=$${CARGO_TARGET_DIR:-target}/debug/systole packaging/build-deb.sh $${CARGO_TARGET_DIR:-target}/upgrade
-	$(SUDO) packaging/test-upgrade.sh $${CARGO_TARGET_DIR:-target}/upgrade/systole.deb $(RELEASED:%=target/earlier/%.deb)
+	set -e; for commit in $(RELEASED); do scripts/released-deb.sh $$commit $$(cargo xtask earlier $$commit systole); done
+	SYSTOLE_PROGRAM=$${CARGO_TARGET_DIR:-target}/debug/systole scripts/build-deb.sh $${CARGO_TARGET_DIR:-target}/upgrade
+	$(SUDO) scripts/test/upgrade.sh $${CARGO_TARGET_DIR:-target}/upgrade/systole.deb $(RELEASED:%=target/earlier/%.deb)
 
 interop: setup-test ## run the remaining scenarios against Debian's Heartbeat (an hour)
 	$(RUN_TESTS)
@@ -88,12 +93,12 @@ chaos-data: setup-test-full ## count lost commits of PostgreSQL under random fau
 	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(RUN_TESTS)
 
 test-postgresql: setup-test-full ## test the recipes of the PostgreSQL manual, rarer faults, and versions 13 and 18 from conda-forge
-	packaging/postgresql.sh
+	scripts/postgresql.sh
 	$(RUN_TESTS)
 
 test-drbd: setup-drbd ## test DRBD in two QEMU guests: scenarios, then random faults (option: CHAOS_MINUTES=60)
-	cargo build --locked --profile deb --package systole
-	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) packaging/drbd/test.sh
+	cargo build --locked --profile deb $(PROGRAMS)
+	CHAOS_MINUTES=$(CHAOS_MINUTES) $(if $(CHAOS_SEED),CHAOS_SEED=$(CHAOS_SEED)) $(SUDO) scripts/drbd/test.sh
 
 pictures: setup-test-full ## take screenshots of the status page in target/pictures, and update docs/pictures
 	rm -rf target/pictures && mkdir -p target/pictures
@@ -137,7 +142,7 @@ doc: ## build the API documentation in target/doc; warnings are errors
 	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
 
 shellcheck: setup-shellcheck ## lint the shell scripts
-	packaging/shellcheck.sh
+	scripts/shellcheck.sh
 
 tidy: ## check the project's own rules
 	cargo xtask tidy
@@ -148,56 +153,59 @@ deny: cargo-deny ## check the licences, duplicates and sources of dependencies
 advisories: cargo-deny ## check dependencies for known vulnerabilities (downloads the advisory database)
 	cargo deny --locked check advisories
 
+# Building the test `executable` builds systoled, with the same libraries as the benchmarks.
 bench: ## measure a pair's failover times, heartbeat latency and idle cost
+	cargo bench --locked --workspace --no-run --test executable
 	cargo bench --locked --workspace
 
 bench-lab: setup-test-full setup-failover ## measure failover and witness timings on an idle machine (option: ONLY=NAME)
 	$(RUN_TESTS)
 
 bench-failover: setup-failover ## compare Systole with Heartbeat, keepalived and Pacemaker (shorter: FAILOVER=short)
-	cargo bench --locked --package systole --bench failover $(AS_ROOT) -- $(FAILOVER)
+	cargo bench --locked $(PROGRAMS) --no-run --test executable
+	cargo bench --locked $(PROGRAMS) --bench failover $(AS_ROOT) -- $(FAILOVER)
 
 deb: setup-deb ## build a Debian package for this architecture in target/debian
-	packaging/build-deb.sh
-	packaging/test-deb.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
+	scripts/build-deb.sh
+	scripts/test/deb.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 
 test-deb: deb ## install, run and remove that package under a temporary systemd
-	$(SUDO) packaging/test-install.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
+	$(SUDO) scripts/test/install.sh $${CARGO_TARGET_DIR:-target}/debian/systole.deb
 
 release: setup-release ## build all packages and an apt and dnf repository in target/dist (to sign: KEY=you@example.org)
-	packaging/release.sh
+	scripts/release.sh
 
 test-release: setup-release setup-test-release ## install, upgrade and remove each package of target/dist in a temporary root
-	$(SUDO) packaging/test-release.sh
+	$(SUDO) scripts/test/release.sh
 
 # What differs on arm64 are the types of the C library, which only systole-sys uses.
 arm: ## type-check the program for armhf and its system calls for arm64, with musl and Debian's Rust
-	packaging/static.sh armhf check --quiet --package systole --package systole-replica && packaging/static.sh arm64 check --quiet --package systole-sys || \
+	scripts/static.sh armhf check --quiet $(PROGRAMS) --package systole-replica && scripts/static.sh arm64 check --quiet --package systole-sys || \
 		{ [ $$? = 69 ] && echo "SKIPPED arm64 and armhf: Debian's Rust is not available"; }
 
-test-arm: setup-test-release ## run the unit tests of core, wire and sys in arm64 and armhf emulators
-	packaging/test-arm.sh $(SUDO)
+test-arm: setup-test-release ## run the unit tests of types, guard, core, wire and sys in arm64 and armhf emulators
+	scripts/test/arm.sh $(SUDO)
 
-# SYSTOLE_PROGRAM names a program that is built already, with systole-replica beside it.
+# SYSTOLE_PROGRAM names a program that is built already, with systoled and systole-replica beside it.
 install: ## install into PREFIX (/usr/local), or stage into DESTDIR
-	$(if $(SYSTOLE_PROGRAM),,SYSTOLE_VERSION=$$(packaging/version.sh) cargo build --locked --release --package systole --package systole-replica)
+	$(if $(SYSTOLE_PROGRAM),,SYSTOLE_VERSION=$$(scripts/version.sh) cargo build --locked --release $(PROGRAMS) --package systole-replica)
 	$(if $(SYSTOLE_PROGRAM),,cargo xtask manual $${CARGO_TARGET_DIR:-target}/release/systole)
 	set -e; bundle=$$(mktemp -d); trap 'rm -r "$$bundle"' EXIT; \
-		packaging/bundle.sh $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole) "$$bundle"; \
+		scripts/bundle.sh $(or $(SYSTOLE_PROGRAM),$${CARGO_TARGET_DIR:-target}/release/systole) "$$bundle"; \
 		sh "$$bundle/install.sh"
 
 uninstall: ## stop the daemon and undo make install; the configuration is kept
 	packaging/install.sh uninstall
 
 setup-test:
-	packaging/setup-test.sh
+	scripts/setup-test.sh
 
 setup-test-full:
-	packaging/setup-test.sh test-full
-	packaging/conda-programs.sh
+	scripts/setup-test.sh test-full
+	scripts/conda-programs.sh
 
 setup-%:
-	packaging/setup-test.sh $*
+	scripts/setup-test.sh $*
 
 # Built once, about four minutes on two cores.
 cargo-deny:

@@ -19,7 +19,7 @@ pub struct Minio {
 pub fn require_conda(program: &str) -> PathBuf {
     let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/conda").join(program);
     if !place.join("bin").join(program).exists() {
-        skip(format_args!("{program} from conda-forge is not installed: run packaging/conda-programs.sh"));
+        skip(format_args!("{program} from conda-forge is not installed: run scripts/conda-programs.sh"));
     }
     place
 }

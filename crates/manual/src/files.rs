@@ -1,4 +1,4 @@
-//! Writes man pages and shell completions under their installed file names. See packaging/bundle.sh for installation.
+//! Writes man pages and shell completions under their installed file names. See scripts/bundle.sh for installation.
 
 use crate::pages;
 use crate::program::CliDefinitions;

@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 use systole_config::KeySummary;
 use systole_types::{ClusterRequest, ClusterResponse, NodeName};
 
-/// The version from `packaging/version.sh`, which packaging hands to the compiler.
+/// The version from `scripts/version.sh`, which packaging hands to the compiler.
 pub const VERSION: &str = match option_env!("SYSTOLE_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The tests with real daemons take longest and mostly wait, so they are built first and run while the others compile.
-const DAEMON_TESTS: [&str; 2] = ["--test", "daemons"];
+/// Building the test `executable` builds the `systoled` that they run.
+const DAEMON_TESTS: &[&str] = &["--test", "daemons", "--test", "executable"];
 /// Building this test builds the executable of the database drivers, which the daemon tests of the full tier run.
-const DRIVER_TESTS: [&str; 2] = ["--test", "driver"];
+const DRIVER_TESTS: &[&str] = &["--test", "driver"];
 
 /// Builds all test programs.
 ///
@@ -35,7 +36,7 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(TestProgram)) -> Resu
         }
     };
     match tier {
-        Tier::Quick => build(root, &DAEMON_TESTS, &mut once)?,
+        Tier::Quick => build(root, DAEMON_TESTS, &mut once)?,
         Tier::Full => build(root, &[DAEMON_TESTS, DRIVER_TESTS].concat(), &mut once)?,
     }
     build(root, &[], &mut once)
@@ -44,7 +45,7 @@ pub fn each(root: &Path, tier: Tier, mut ready: impl FnMut(TestProgram)) -> Resu
 fn build(root: &Path, targets: &[&str], mut ready: impl FnMut(TestProgram)) -> Result<()> {
     // Build at low priority, so that the lab does not count the compiler's load when it admits tests.
     let mut command = Command::new("nice");
-    command.args(["-n", "10"]).arg(root.join("packaging/rust.sh"));
+    command.args(["-n", "10"]).arg(root.join("scripts/rust.sh"));
     // Always the whole workspace: for a part of it cargo would build the libraries again, with fewer features.
     command.args(["test", "--locked", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
     command.args(targets).current_dir(root).stdout(Stdio::piped());

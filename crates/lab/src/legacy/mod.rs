@@ -46,7 +46,7 @@ impl<'a> LegacyHeartbeat<'a> {
     pub fn require() {
         let needed = [DAEMON, INIT, "/etc/ha.d/shellfuncs", "/etc/init.d/apache2"];
         if let Some(path) = needed.into_iter().find(|path| !Path::new(path).exists()) {
-            skip(format_args!("{path} is missing: packaging/setup-test.sh installs Heartbeat 3.0.6 and Apache"));
+            skip(format_args!("{path} is missing: scripts/setup-test.sh installs Heartbeat 3.0.6 and Apache"));
         }
     }
 

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Sets up one machine inside fresh namespaces. Arguments: name, place for the root, disk directory, program under test
-# (or nothing), serial line (or nothing). Read between the prologue and the epilogue of namespace.rs.
+# Sets up one machine inside fresh namespaces. Arguments: name, root directory, disk directory, program under test
+# (or nothing), serial line (or nothing). Runs between the prologue and the epilogue of namespace.rs.
 name=$1 root=$2 disk=$3 program=$4 serial=$5
 
 echo "$name" >/proc/sys/kernel/hostname
@@ -46,7 +46,15 @@ fi
 if [ -n "$program" ]; then
     : >"$root/opt/systole/bin/systole"
     mount --bind "$program" "$root/opt/systole/bin/systole"
-    for other in systoled heartbeat cl_status cl_respawn hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
+    daemon=$(dirname "$program")/systoled
+    if [ -f "$daemon" ]; then
+        : >"$root/opt/systole/bin/systoled"
+        mount --bind "$daemon" "$root/opt/systole/bin/systoled"
+    else
+        # Released versions and `cargo install` have one executable, which acts as the daemon when called by this name.
+        ln -s systole "$root/opt/systole/bin/systoled"
+    fi
+    for other in heartbeat cl_status cl_respawn hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
         ln -s systole "$root/opt/systole/bin/$other"
     done
 fi

@@ -80,7 +80,7 @@ pub fn missing(peer: ProductKind) -> Option<String> {
     };
     let all = files.iter().chain(&["/usr/sbin/apache2", "/usr/sbin/nft"]);
     let path = all.into_iter().find(|path| !std::path::Path::new(**path).exists())?;
-    Some(format!("{path} is missing: run `packaging/setup-test.sh failover`"))
+    Some(format!("{path} is missing: run `scripts/setup-test.sh failover`"))
 }
 
 /// Sends a signal to all these processes at once.

@@ -1,5 +1,5 @@
 //! Runs the commands of docs/install.md, monitoring.md and operate.md on two fresh machines with systemd. See
-//! packaging/test-install.sh for tests of the published package.
+//! scripts/test/install.sh for tests of the published package.
 mod data;
 mod pages;
 

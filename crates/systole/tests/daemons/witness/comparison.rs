@@ -1,5 +1,5 @@
 //! The same faults for Systole with a witness, Pacemaker with corosync-qdevice, and keepalived, each at its default times.
-//! The figures are printed, and none is asserted. `packaging/setup-test.sh failover` installs the others.
+//! The figures are printed, and none is asserted. `scripts/setup-test.sh failover` installs the others.
 
 use super::{THIRD, reload_periodically, split, three, witnessed};
 use crate::comparison::peer::{self, Product};

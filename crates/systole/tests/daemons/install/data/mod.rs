@@ -116,7 +116,7 @@ impl PostgresNode<'_> {
     fn install_from_conda(self) {
         let prefix = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../target/postgresql/{}", self.version));
         let Ok(prefix) = prefix.canonicalize() else {
-            systole_lab::skip(format_args!("PostgreSQL {} is missing: packaging/postgresql.sh", self.version));
+            systole_lab::skip(format_args!("PostgreSQL {} is missing: scripts/postgresql.sh", self.version));
         };
         let target = self.machines[self.number].path(&format!("/usr/lib/postgresql/{}", self.version));
         assert!(std::process::Command::new("cp").arg("-aT").args([&prefix, &target]).status().unwrap().success());

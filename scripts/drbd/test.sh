@@ -17,7 +17,7 @@ if [ $$ != 1 ]; then
     [ "$(id -u)" = 0 ] || { echo "test-drbd: root is required to create namespaces and interfaces" >&2; exit 1; }
     [ -x "$program" ] || { echo "test-drbd: there is no $program; build it, or name another by SYSTOLE_PROGRAM" >&2; exit 1; }
     for tool in jq mke2fs qemu-system-x86_64 socat strip; do
-        command -v $tool >/dev/null || { echo "test-drbd: $tool is missing: packaging/setup-test.sh drbd" >&2; exit 1; }
+        command -v $tool >/dev/null || { echo "test-drbd: $tool is missing: scripts/setup-test.sh drbd" >&2; exit 1; }
     done
     mkdir -p "$built"
     exec 9>"$built/lock"

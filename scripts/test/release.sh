@@ -2,8 +2,8 @@
 # `make test-release`: tries the packages of target/dist on each machine named (ROOT:TOOL:ARCHITECTURE), or on all. Needs root.
 # BEFORE names the directory of the release before; without it, today's programs are packed under a lower version.
 set -eu
-cd "$(dirname "$0")/.."
-. packaging/apt.sh
+cd "$(dirname "$0")/../.."
+. scripts/apt.sh
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 [ -e "$target/dist/SHA256SUMS" ] || { echo "test-release: there is no release in $target/dist; first: make release" >&2; exit 1; }
 [ $# -gt 0 ] || set -- bullseye:apt:amd64 bookworm:apt:amd64 trixie:apt:amd64 trixie:dnf:amd64 trixie:zypper:amd64 \
@@ -43,12 +43,12 @@ if [ -n "${BEFORE:-}" ]; then
     cp -r "$BEFORE" "$work/old"
 else
     for architecture in $(printf '%s\n' "$@" | cut -d : -f 3 | sort -u); do
-        packaging/pack.sh "$target/static/$architecture/release/systole" 0.0.1 "$architecture" "$work/old" deb rpm tar >/dev/null
+        scripts/pack.sh "$target/static/$architecture/release/systole" 0.0.1 "$architecture" "$work/old" deb rpm tar >/dev/null
     done
 fi
 mkdir -m 700 "$GNUPGHOME"
 gpg --quiet --batch --passphrase '' --quick-generate-key "$KEY" rsa3072 sign never
-for release in old new; do packaging/repository.sh "$work/$release"; done
+for release in old new; do scripts/repository.sh "$work/$release"; done
 tar -C "$work" -cf "$work/releases.tar" old new
 
 failed=0
@@ -63,8 +63,8 @@ MACHINE
         make_root "$name" "$root.new"
         mv "$root.new" "$root"
     fi
-    if [ "$architecture" = amd64 ]; then run='env'; else run=packaging/emulated.sh; fi
-    if env -u GNUPGHOME "$run" packaging/test-machine.sh "$root" "$tool" "$architecture" "$work/releases.tar" >"$work/said" 2>&1; then
+    if [ "$architecture" = amd64 ]; then run='env'; else run=scripts/emulated.sh; fi
+    if env -u GNUPGHOME "$run" scripts/test/machine.sh "$root" "$tool" "$architecture" "$work/releases.tar" >"$work/said" 2>&1; then
         echo "test-release: $machine: installed, started, upgraded, removed"
     else
         tail -n 30 "$work/said"

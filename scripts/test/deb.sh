@@ -19,7 +19,7 @@ holds() { # MODE PATH [-> TARGET], as tar lists them
 }
 holds -rwxr-xr-x ./usr/bin/systole
 holds -rwxr-xr-x ./usr/lib/systole/systole-replica
-holds lrwxrwxrwx './usr/sbin/systoled -> \.\./bin/systole'
+holds -rwxr-xr-x ./usr/sbin/systoled
 holds lrwxrwxrwx './usr/sbin/heartbeat -> \.\./bin/systole'
 for name in cl_status cl_respawn; do holds lrwxrwxrwx "./usr/bin/$name -> systole"; done
 for name in hb_standby hb_takeover hb_addnode hb_delnode hb_setweight hb_setsite; do
@@ -89,19 +89,19 @@ if command -v lintian >/dev/null; then
 fi
 version=$(field Version)
 for name in usr/bin/systole usr/sbin/systoled; do
-    said=$("$work/root/$name" --version) || fault "$name --version failed"
-    [ "$said" = "${name##*/} ${version%-*}" ] || fault "$name --version says \"$said\""
+    output=$("$work/root/$name" --version) || fault "$name --version failed"
+    [ "$output" = "${name##*/} ${version%-*}" ] || fault "$name --version says \"$output\""
 done
 # Call each of Heartbeat's tools in a way that needs no daemon.
-said=$("$work/root/usr/sbin/heartbeat" -V) || fault "heartbeat -V failed"
-[ "${said%% *}" = "${version%-*}" ] || fault "heartbeat -V says \"$said\""
+output=$("$work/root/usr/sbin/heartbeat" -V) || fault "heartbeat -V failed"
+[ "${output%% *}" = "${version%-*}" ] || fault "heartbeat -V says \"$output\""
 for name in bin/cl_status bin/cl_respawn share/heartbeat/hb_standby share/heartbeat/hb_takeover \
     share/heartbeat/hb_addnode share/heartbeat/hb_delnode share/heartbeat/hb_setweight share/heartbeat/hb_setsite; do
-    "$work/root/usr/$name" --help >"$work/said" 2>&1 || true
-    grep -qi "^usage.* *${name##*/}\|^${name##*/} \[" "$work/said" || fault "$name --help says \"$(cat "$work/said")\""
+    "$work/root/usr/$name" --help >"$work/output" 2>&1 || true
+    grep -qi "^usage.* *${name##*/}\|^${name##*/} \[" "$work/output" || fault "$name --help says \"$(cat "$work/output")\""
 done
-said=$("$work/root/usr/lib/systole/resource.d/postgresql-replica" 99/none status 2>&1) || true
-[ "$said" = stopped ] || fault "postgresql-replica does not reach its driver: $said"
+output=$("$work/root/usr/lib/systole/resource.d/postgresql-replica" 99/none status 2>&1) || true
+[ "$output" = stopped ] || fault "postgresql-replica does not reach its driver: $output"
 # The unit must start what is in the package.
 sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' "$work/root/usr/lib/systemd/system/systoled.service" >"$work/start"
 while read -r program; do

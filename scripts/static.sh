@@ -1,16 +1,16 @@
 #!/bin/sh
-# Runs cargo for static programs, linked with musl: packaging/static.sh arm64,armhf build --release --package systole
+# Runs cargo for static programs, linked with musl: scripts/static.sh arm64,armhf build --release --package systole
 # The output is in target/static/ARCHITECTURE. Needs neither root nor a cross compiler. Exits with 69 on systems other than
 # Debian.
 set -eu
 [ $# -ge 2 ] || { echo "usage: $0 ARCHITECTURE,... COMMAND [ARGUMENT...]" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-. packaging/apt.sh
+. scripts/apt.sh
 architectures=$(echo "$1" | tr , ' ') command=$2
 shift 2
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 mkdir -p "$target/static"
-packaging/debian-rust.sh --version >/dev/null
+scripts/debian-rust.sh --version >/dev/null
 
 for architecture in $architectures; do
     case $architecture in
@@ -40,4 +40,4 @@ done
 # Flags from the environment would override those above.
 unset RUSTFLAGS
 # Debian has the standard library for musl only as source, and cargo's option to build it is not stable yet.
-RUSTC_BOOTSTRAP=1 exec packaging/debian-rust.sh "$command" --locked -Zbuild-std=std,panic_abort "$@"
+RUSTC_BOOTSTRAP=1 exec scripts/debian-rust.sh "$command" --locked -Zbuild-std=std,panic_abort "$@"

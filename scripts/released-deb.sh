@@ -11,11 +11,14 @@ tree=$(mktemp -d)
 trap 'rm -rf "$tree"' EXIT
 trap 'exit 1' HUP INT TERM
 git archive "$1" | tar x -C "$tree"
+# Releases up to 2f61f0ea keep their build scripts in packaging/.
+scripts=$tree/scripts
+[ -d "$scripts" ] || scripts=$tree/packaging
 # Skip that commit's build, man pages and tests. The script of 0.1.0 ignores SYSTOLE_PROGRAM.
 sed -i "/^cargo build /d; s|^program=.*/release/systole$|program=$program|; /xtask manual/d; /test-deb\.sh\|test-install\.sh/d" \
-    "$tree/packaging/build-deb.sh"
+    "$scripts/build-deb.sh"
 # Without the manual there are no completions to move.
-[ ! -e "$tree/packaging/pack.sh" ] || sed -i '/ mv .*site-functions/d' "$tree/packaging/pack.sh"
+[ ! -e "$scripts/pack.sh" ] || sed -i '/ mv .*site-functions/d' "$scripts/pack.sh"
 # To compress a debug program takes half a minute, and this package never leaves the machine.
-(cd "$tree" && SYSTOLE_PROGRAM=$program DPKG_DEB_COMPRESSOR_TYPE=none CARGO_TARGET_DIR=$tree/target packaging/build-deb.sh)
+(cd "$tree" && SYSTOLE_PROGRAM=$program DPKG_DEB_COMPRESSOR_TYPE=none CARGO_TARGET_DIR=$tree/target "$scripts/build-deb.sh")
 mv "$tree"/target/debian/systole_*.deb "$package"

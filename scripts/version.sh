@@ -19,6 +19,6 @@ if at=$(in_git log -1 --format=%ct); then
     if [ "${changed:-0}" -gt "$at" ]; then at=$changed; fi
 else
     # Unpacked: an archive gives its files the moment of their commit.
-    at=$(find Cargo.toml Cargo.lock CHANGELOG.md crates packaging -type f -print0 | newest)
+    at=$(find Cargo.toml Cargo.lock CHANGELOG.md crates packaging scripts -type f -print0 | newest)
 fi
 echo "$number+$(date -u -d "@$at" +%Y%m%d.%H%M%S)"

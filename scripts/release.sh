@@ -1,9 +1,9 @@
 #!/bin/sh
-# `make release`: builds the three programs and writes all their packages into target/dist. KEY names the GnuPG key that signs.
+# `make release`: builds the programs for three architectures and writes all their packages into target/dist. KEY names the GnuPG key that signs.
 set -eu
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
-version=$(packaging/version.sh)
+version=$(scripts/version.sh)
 export SYSTOLE_VERSION="$version"
 
 # Check the version and the key before the long build.
@@ -17,20 +17,20 @@ if [ -n "${KEY:-}" ] && ! gpg --list-secret-keys -- "$KEY" >/dev/null; then
 fi
 
 program() { echo "$target/static/$1/release/systole"; }
-packaging/static.sh amd64,arm64,armhf build --release --package systole --package systole-replica
-packaging/licences.sh
-packaging/rust.sh xtask manual "$(program "$(dpkg --print-architecture)")"
+scripts/static.sh amd64,arm64,armhf build --release --package systole --package systoled --package systole-replica
+scripts/licences.sh
+scripts/rust.sh xtask manual "$(program "$(dpkg --print-architecture)")"
 
 # A failed build must leave the previous release intact.
 new=$target/dist.new
 rm -rf "$new"
-packaging/pack.sh "$(program amd64)" "$version" amd64 "$new" deb rpm tar
-packaging/pack.sh "$(program arm64)" "$version" arm64 "$new" deb rpm tar
-packaging/pack.sh "$(program armhf)" "$version" armhf "$new" deb tar
-packaging/repository.sh "$new"
+scripts/pack.sh "$(program amd64)" "$version" amd64 "$new" deb rpm tar
+scripts/pack.sh "$(program arm64)" "$version" arm64 "$new" deb rpm tar
+scripts/pack.sh "$(program armhf)" "$version" armhf "$new" deb tar
+scripts/repository.sh "$new"
 rm -rf "$target/dist"
 mv "$new" "$target/dist"
 
-stat -c '%9s %n' "$target"/static/*/release/systole "$target"/dist/systole[-_]*
+stat -c '%9s %n' "$target"/static/*/release/systole "$target"/static/*/release/systoled "$target"/dist/systole[-_]*
 echo "release: $version is in $target/dist"
 [ -n "${KEY:-}" ] || echo "release: the packages are unsigned, so apt and dnf reject the repository; to sign them: make release KEY=you@example.org"

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Runs shellcheck on every shell script of the tree. A script in packaging/shellcheck.exempt has known findings and is left out
+# Runs shellcheck on every shell script of the tree. A script in scripts/shellcheck.exempt has known findings and is left out
 # while its checksum matches: fix the findings when you change it, and delete its line.
 set -eu
 cd "$(dirname "$0")/.."
-exempt=packaging/shellcheck.exempt
+exempt=scripts/shellcheck.exempt
 
 is_script() {
     case $1 in

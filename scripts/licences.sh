@@ -4,7 +4,7 @@ set -eu
 cd "$(dirname "$0")/.."
 target=${CARGO_TARGET_DIR:-target}
 
-crates=$(packaging/rust.sh tree --locked --package systole --package systole-replica --edges normal --prefix none --no-dedupe --format '{p}|{l}' --target all)
+crates=$(scripts/rust.sh tree --locked --package systole --package systoled --package systole-replica --edges normal --prefix none --no-dedupe --format '{p}|{l}' --target all)
 {
     echo "$crates" | sed -n 's/^\([^ ]*\) v\([^ |]*\)[^|]*|\(.*\)/\1 \2 \3/p' | grep -v '^systole' | LC_ALL=C sort -u |
         while read -r name number licence; do

@@ -42,5 +42,5 @@ case "$seen" in
 */debian-rust/usr/bin:*) ;; # Called by debian-rust.sh, whose toolchain does not run.
 *) [ ! -e "$beside/unpacked" ] || exec "$(dirname "$0")/debian-rust.sh" "$@" ;;
 esac
-echo "rust: Rust $wanted or newer was not found; install it with packaging/setup-test.sh, or from https://rustup.rs" >&2
+echo "rust: Rust $wanted or newer was not found; install it with scripts/setup-test.sh, or from https://rustup.rs" >&2
 exit 127

@@ -68,7 +68,7 @@ fi
 
 policy=/usr/sbin/policy-rc.d
 aside=$policy.before-systole-setup
-mark='Written by packaging/setup-test.sh for the time of one apt-get.'
+mark='Written by scripts/setup-test.sh for the time of one apt-get.'
 put_back() {
     rm -f "$policy"
     if [ -e "$aside" ] || [ -L "$aside" ]; then mv "$aside" "$policy"; fi

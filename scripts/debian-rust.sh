@@ -1,9 +1,9 @@
 #!/bin/sh
-# Runs cargo from Debian's Rust packages, as a fresh machine would: packaging/debian-rust.sh check --package systole
+# Runs cargo from Debian's Rust packages, as a fresh machine would: scripts/debian-rust.sh check --package systole
 # The toolchain and its output stay in the target directory, so this needs no root. Exits with 69 if that Rust is unavailable.
 set -eu
 cd "$(dirname "$0")/.."
-. packaging/apt.sh
+. scripts/apt.sh
 
 wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 place=$(realpath -m "${CARGO_TARGET_DIR:-target}")/debian-rust
@@ -25,4 +25,4 @@ if [ ! -e "$place/unpacked" ]; then
 fi
 libraries=$(find "$place/lib" "$place/usr/lib" -maxdepth 1 -name '*-linux-gnu*' 2>/dev/null | paste -sd :)
 export LD_LIBRARY_PATH="$libraries" PATH="$place/usr/bin:$PATH" CARGO_TARGET_DIR="$place/target"
-exec packaging/rust.sh "$@"
+exec scripts/rust.sh "$@"

@@ -4,9 +4,9 @@
 set -eu
 [ $# -eq 1 ] || { echo "usage: $0 PACKAGE.deb" >&2; exit 2; }
 package=$(realpath "$1")
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 test='test-install'
-. packaging/boot.sh
+. scripts/test/boot.sh
 
 files() { inside find /etc /lib /usr /var -xdev ! -path '/var/lib/dpkg*' ! -path '/var/log/*' | sort; }
 # Most of /run is systemd's.

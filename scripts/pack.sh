@@ -16,7 +16,7 @@ trap 'exit 1' HUP INT TERM
 # As `uname -m` says it.
 machine=$(echo "$architecture" | sed 's/amd64/x86_64/; s/arm64/aarch64/; s/armhf/armv7l/')
 bundle=systole-$version-$machine
-packaging/bundle.sh "$program" "$work/$bundle"
+scripts/bundle.sh "$program" "$work/$bundle"
 install -m 644 "${CARGO_TARGET_DIR:-target}/libraries.gz" "$work/$bundle/usr/share/doc/systole"
 mkdir -p "$out"
 cd "$work"

@@ -11,11 +11,11 @@ if [ $# -gt 1 ]; then
     exit
 fi
 old=$(realpath "$1")
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 package=$new
 binds="/old.deb $old"
 test='test-upgrade'
-. packaging/boot.sh
+. scripts/test/boot.sh
 
 usual='throwaway IPaddr2::192.168.1.236/24/eth0 apache2'
 page() { inside curl --silent --fail --max-time 2 --output /dev/null http://192.168.1.236/; }
@@ -25,6 +25,7 @@ upgrade() {
     node=$(state MainPID)
     inside dpkg -i /package.deb >"$work/dpkg" 2>&1 || fail "the new package does not follow the old one: $(cat "$work/dpkg")"
     [ "$(state MainPID)" = "$node" ] || fail "the installation disturbed the node"
+    inside test ! -L /usr/sbin/systoled || fail "/usr/sbin/systoled is still the symbolic link of the old package"
 }
 # Resets the machine, then installs and configures the old package.
 install_old() {

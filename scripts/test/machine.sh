@@ -1,9 +1,9 @@
 #!/bin/sh
-# Used by test-release.sh. Boots ROOT, and runs the commands of docs/repository.md for TOOL against a web server inside it.
+# Used by scripts/test/release.sh. Boots ROOT, and runs the commands of docs/repository.md for TOOL against a web server inside it.
 # Installs and starts the older release, upgrades to the newer one without losing the service address, and removes it.
 set -eu
 [ $# -eq 4 ] || { echo "usage: $0 ROOT apt|dnf|zypper|tar ARCHITECTURE RELEASES.tar" >&2; exit 2; }
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 export THROWAWAY_ROOT="$1" PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 tool=$2 architecture=$3
 test=test-machine package=/dev/null binds="/releases.tar $4"
@@ -13,7 +13,7 @@ if [ -e "$1/etc/inittab" ]; then
 else
     start='systemctl start systoled' enabled=/etc/systemd/system/multi-user.target.wants/systoled.service
 fi
-. packaging/boot.sh
+. scripts/test/boot.sh
 
 # Make the package managers non-interactive, and have them assume the architecture under test.
 machine=$(echo "$architecture" | sed 's/amd64/x86_64/; s/arm64/aarch64/; s/armhf/armv7l/')

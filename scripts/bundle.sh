@@ -8,19 +8,25 @@ cd "$(dirname "$0")/.."
 umask 022
 target=${CARGO_TARGET_DIR:-target}
 
-# The database drivers lie beside a program that cargo built, or where an unpacked package has them.
-drivers=${program%/*}/systole-replica
-[ -e "$drivers" ] || drivers=${program%/*}/../lib/systole/systole-replica
-[ -e "$drivers" ] || { echo "bundle: systole-replica is not beside $program; build it: cargo build --package systole-replica" >&2; exit 1; }
+# Prints the path of another executable: beside a program that cargo built, or where an unpacked package has it.
+find_executable() { # NAME DIRECTORY-BELOW-USR
+    for path in "${program%/*}/$1" "${program%/*}/../$2/$1"; do
+        if [ -e "$path" ]; then echo "$path"; return; fi
+    done
+    echo "bundle: $1 is not beside $program; build it: cargo build --package $1" >&2
+    return 1
+}
+daemon=$(find_executable systoled sbin)
+drivers=$(find_executable systole-replica lib/systole)
 
 put() { install -D -m "${3:-644}" "$1" "$bundle/$2"; } # SOURCE PATH [MODE]
 link() { mkdir -p "$bundle/${2%/*}" && ln -s "$1" "$bundle/$2"; } # TO PATH
 
 for script in packaging/install.sh packaging/hooks/*; do put "$script" "${script#packaging/}" 755; done
 
-# The executable chooses its behaviour by the name that it is called by.
+put "$daemon" usr/sbin/systoled 755
+# This executable chooses its behaviour by the name that it is called by.
 put "$program" usr/bin/systole 755
-link ../bin/systole usr/sbin/systoled
 # Install Heartbeat's tools at their Debian paths, for existing scripts. Leave out its daemon in /usr/libexec/heartbeat: the init
 # script of a removed Heartbeat package would start it in addition to the unit.
 link ../bin/systole usr/sbin/heartbeat
@@ -43,7 +49,7 @@ put packaging/firewall/systole.xml usr/lib/firewalld/services/systole.xml
 
 docs=usr/share/doc/systole
 for file in packaging/monitoring/*; do put "$file" "$docs/${file#packaging/}"; done
-packaging/pages.sh "$bundle/$docs" README.md
+scripts/pages.sh "$bundle/$docs" README.md
 
 # Man pages and completions come from `cargo xtask manual`, and are optional.
 [ -e "$target/man/systole.1" ] || exit 0

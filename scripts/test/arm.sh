@@ -1,10 +1,10 @@
 #!/bin/sh
-# `make test-arm`: the unit tests of core, wire and sys, built for arm64 and armhf as the packages are, under an emulator.
+# `make test-arm`: the unit tests of types, guard, core, wire and sys, built for arm64 and armhf as the packages are, under an emulator.
 # The arguments are put before each test program (sudo).
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 # This fetches the emulators. They are called by name below, because a user namespace has no right to real-time scheduling.
-"$@" packaging/emulated.sh true
+"$@" scripts/emulated.sh true
 qemu=$(realpath "${CARGO_TARGET_DIR:-target}")/qemu/usr/bin/qemu
 
 skips=
@@ -16,6 +16,7 @@ skip hangs_up_when_the_signal_falls TIOCVHANGUP
 
 # One at a time: an emulated fork holds the open files of other tests for too long.
 # shellcheck disable=SC2086 # words on purpose
-exec packaging/static.sh arm64,armhf test --lib --no-fail-fast --package systole-core --package systole-wire --package systole-sys \
+exec scripts/static.sh arm64,armhf test --lib --no-fail-fast \
+    --package systole-types --package systole-guard --package systole-core --package systole-wire --package systole-sys \
     --config "target.aarch64-unknown-linux-musl.runner = '$* $qemu-aarch64'" \
     --config "target.armv7-unknown-linux-musleabihf.runner = '$* $qemu-arm'" -- --test-threads 1 $skips
