@@ -9,8 +9,8 @@ use std::process::{Command, ExitCode};
 ///
 /// # Errors
 /// No such commit, or it does not build.
-pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let [commit, package] = words else { bail!("usage: cargo xtask earlier COMMIT PACKAGE") };
+pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
+    let [commit, package] = arguments else { bail!("usage: cargo xtask earlier COMMIT PACKAGE") };
     println!("{}", program(root, commit, package)?.display());
     Ok(ExitCode::SUCCESS)
 }
@@ -21,16 +21,16 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
 /// No such commit, or it does not build.
 pub fn program(root: &Path, commit: &str, package: &str) -> Result<PathBuf> {
     // Cache by full hash, because a branch or tag may move.
-    let number = run(git(root).args(["rev-parse", "--verify", &format!("{commit}^{{commit}}")]))?;
-    let commit = number.trim();
+    let hash = run(git(root).args(["rev-parse", "--verify", &format!("{commit}^{{commit}}")]))?;
+    let commit = hash.trim();
     let earlier = root.join("target/earlier");
-    let place = earlier.join(commit);
-    let kept = place.join(package);
-    if kept.exists() {
-        return Ok(kept);
+    let directory = earlier.join(commit);
+    let cached = directory.join(package);
+    if cached.exists() {
+        return Ok(cached);
     }
-    let tree = place.join("tree");
-    fs::create_dir_all(&place)?;
+    let tree = directory.join("tree");
+    fs::create_dir_all(&directory)?;
     // Remove a worktree that an interrupted build may have left.
     let _ = run(git(root).args(["worktree", "remove", "--force"]).arg(&tree));
     run(git(root).args(["worktree", "add", "--force", "--detach"]).arg(&tree).arg(commit))?;
@@ -38,8 +38,8 @@ pub fn program(root: &Path, commit: &str, package: &str) -> Result<PathBuf> {
     // the files of a new checkout are newer than what it built before.
     let built = build(&tree, &earlier.join("target"), package);
     run(git(root).args(["worktree", "remove", "--force"]).arg(&tree))?;
-    fs::rename(built?, &kept)?;
-    Ok(kept)
+    fs::rename(built?, &cached)?;
+    Ok(cached)
 }
 
 /// Makes a debug build of a package in `tree`, and returns the executable's path.

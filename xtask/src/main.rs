@@ -19,23 +19,23 @@ const USAGE: &str = "usage: cargo xtask tidy       check the project rules that 
        cargo xtask manual     generate docs/reference.md, man pages and shell completions";
 
 fn main() -> Result<ExitCode> {
-    let mut words = std::env::args().skip(1);
-    let task = words.next().unwrap_or_default();
+    let mut arguments = std::env::args().skip(1);
+    let task = arguments.next().unwrap_or_default();
     match task.as_str() {
-        "earlier" => earlier::main(root()?, &words.collect::<Vec<_>>()),
-        "manual" => manual(&words.collect::<Vec<_>>()),
-        "same" => same::main(root()?, &words.collect::<Vec<_>>()),
-        "mutants" => mutants::main(root()?, &words.collect::<Vec<_>>()),
-        "test" => testing::main(root()?, &words.collect::<Vec<_>>()),
+        "earlier" => earlier::main(root()?, &arguments.collect::<Vec<_>>()),
+        "manual" => manual(&arguments.collect::<Vec<_>>()),
+        "same" => same::main(root()?, &arguments.collect::<Vec<_>>()),
+        "mutants" => mutants::main(root()?, &arguments.collect::<Vec<_>>()),
+        "test" => testing::main(root()?, &arguments.collect::<Vec<_>>()),
         "tidy" => tidy::main(root()?),
         _ => bail!("unknown task {task:?}\n{USAGE}"),
     }
 }
 
 /// Runs the manual generator. It is a separate crate, so that xtask builds without its dependencies.
-fn manual(words: &[String]) -> Result<ExitCode> {
+fn manual(arguments: &[String]) -> Result<ExitCode> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args(["run", "--quiet", "--package", "systole-manual", "--"]).args(words);
+    cargo.args(["run", "--quiet", "--package", "systole-manual", "--"]).args(arguments);
     Ok(if cargo.status()?.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

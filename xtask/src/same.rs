@@ -15,13 +15,13 @@ const NODES_MAX: u64 = 8;
 ///
 /// # Errors
 /// The commit does not exist, or either version fails to build.
-pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let [commit, seeds] = words else { bail!("usage: cargo xtask same COMMIT SEEDS") };
+pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
+    let [commit, seeds] = arguments else { bail!("usage: cargo xtask same COMMIT SEEDS") };
     let seeds: u64 = seeds.parse().with_context(|| format!("invalid number of seeds: {seeds:?}"))?;
-    let place = root.join("target/same");
-    fs::create_dir_all(&place)?;
+    let directory = root.join("target/same");
+    fs::create_dir_all(&directory)?;
     let recorder = earlier::program(root, commit, "systole-sim")?;
-    let player = earlier::build(root, &place.join("today"), "systole-sim")?;
+    let replayer = earlier::build(root, &directory.join("today"), "systole-sim")?;
     let next = AtomicU64::new(0);
     let recordings = AtomicU64::new(0);
     let differs = AtomicBool::new(false);
@@ -33,19 +33,22 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
                     break;
                 }
                 for node in 0..NODES_MAX {
-                    let tapes = place.join(format!("{seed}-{node}"));
-                    let _ = fs::remove_dir_all(&tapes);
-                    run(Command::new(&recorder).args(["record", &seed.to_string(), &node.to_string()]).arg(&tapes))?;
-                    let files: Vec<PathBuf> = fs::read_dir(&tapes)?.flatten().map(|entry| entry.path()).collect();
+                    let output_directory = directory.join(format!("{seed}-{node}"));
+                    let _ = fs::remove_dir_all(&output_directory);
+                    run(Command::new(&recorder)
+                        .args(["record", &seed.to_string(), &node.to_string()])
+                        .arg(&output_directory))?;
+                    let files: Vec<PathBuf> =
+                        fs::read_dir(&output_directory)?.flatten().map(|entry| entry.path()).collect();
                     for file in &files {
-                        let played = Command::new(&player).arg("replay").arg(file).output()?;
-                        if !played.status.success() {
+                        let replay = Command::new(&replayer).arg("replay").arg(file).output()?;
+                        if !replay.status.success() {
                             differs.store(true, Ordering::Relaxed);
-                            print!("{}{}", text(&played.stdout), text(&played.stderr));
+                            print!("{}{}", text(&replay.stdout), text(&replay.stderr));
                             return Ok(());
                         }
                     }
-                    fs::remove_dir_all(&tapes)?;
+                    fs::remove_dir_all(&output_directory)?;
                     recordings.fetch_add(files.len() as u64, Ordering::Relaxed);
                     if files.is_empty() {
                         break;
@@ -55,8 +58,8 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
             Ok(())
         };
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
-        let begun: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        begun.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a replay thread panicked")))
+        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        workers.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|_| bail!("a replay thread panicked")))
     })?;
     if differs.into_inner() {
         return Ok(ExitCode::FAILURE);

@@ -11,18 +11,19 @@ use std::path::Path;
 pub const VARIABLE: &str = "SYSTOLE_MUTANTS";
 /// The parts of the workspace to copy. Cargo requires every member to exist.
 const COPIED: [&str; 5] = ["crates", "scenarios", "xtask", "Cargo.toml", "Cargo.lock"];
-const CORE: &str = "crates/core/src/";
+/// The crates that may contain mutants, by their directory in `crates`.
+pub const MUTATED_CRATES: [&str; 3] = ["types", "guard", "core"];
 
 /// Generates the module that tells the mutated code which mutants are enabled.
 fn switch() -> String {
     format!(
-        "//! Which mutants are awake. Written by `cargo xtask mutants`.\n\
+        "//! Which mutants are enabled. Written by `cargo xtask mutants`.\n\
          use std::sync::LazyLock;\n\
-         static AWAKE: LazyLock<Vec<usize>> = LazyLock::new(|| {{\n    \
-             let said = std::env::var(\"{VARIABLE}\").unwrap_or_default();\n    \
-             said.split(',').filter_map(|n| n.parse().ok()).collect()\n\
+         static ENABLED: LazyLock<Vec<usize>> = LazyLock::new(|| {{\n    \
+             let list = std::env::var(\"{VARIABLE}\").unwrap_or_default();\n    \
+             list.split(',').filter_map(|n| n.parse().ok()).collect()\n\
          }});\n\
-         pub(crate) fn awake(number: usize) -> bool {{\n    AWAKE.contains(&number)\n}}\n"
+         pub(crate) fn enabled(number: usize) -> bool {{\n    ENABLED.contains(&number)\n}}\n"
     )
 }
 
@@ -43,14 +44,16 @@ pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
         };
         write(&copy.join(path), &bytes)?;
     }
-    let switch_path = format!("{CORE}mutant.rs");
-    write(&copy.join(&switch_path), switch().as_bytes())?;
-    wanted.insert(switch_path);
-    let mut there = BTreeSet::new();
-    for name in COPIED {
-        collect(copy, name, &mut there)?;
+    for name in MUTATED_CRATES {
+        let switch_path = format!("crates/{name}/src/mutant.rs");
+        write(&copy.join(&switch_path), switch().as_bytes())?;
+        wanted.insert(switch_path);
     }
-    for stale in there.difference(&wanted) {
+    let mut existing = BTreeSet::new();
+    for name in COPIED {
+        collect(copy, name, &mut existing)?;
+    }
+    for stale in existing.difference(&wanted) {
         let stale = copy.join(stale);
         fs::remove_file(&stale).with_context(|| format!("cannot remove {}", stale.display()))?;
         // An empty directory would be taken for a scenario. One that is not empty stays.
@@ -61,32 +64,32 @@ pub fn make(root: &Path, copy: &Path, mutants: &[Mutant]) -> Result<()> {
 
 /// The text of a file with its mutants in it.
 fn mutated(path: &str, mut text: String, mutants: &[Mutant]) -> Result<String> {
-    if path == format!("{CORE}lib.rs") {
+    if MUTATED_CRATES.iter().any(|name| path == format!("crates/{name}/src/lib.rs")) {
         text = format!("#![allow(warnings, unused_must_use)]\n{text}mod mutant;\n");
     }
-    let mut places = Vec::new();
+    let mut ranges = Vec::new();
     for (index, mutant) in mutants.iter().enumerate().filter(|(_, m)| m.file == path) {
-        let place = mutant.place(&text).map_err(|why| anyhow::anyhow!("{}: {why}", mutant.name))?;
-        places.push((place, index + 1, mutant));
+        let range = mutant.locate(&text).map_err(|why| anyhow::anyhow!("{}: {why}", mutant.name))?;
+        ranges.push((range, index + 1, mutant));
     }
-    places.sort_by_key(|(place, ..)| (place.start, place.end));
+    ranges.sort_by_key(|(range, ..)| (range.start, range.end));
     // Several mutants may replace exactly the same range; any other overlap is an error.
     let mut last = text.len();
-    let mut index = places.len();
+    let mut index = ranges.len();
     while index > 0 {
-        let place = places[index - 1].0.clone();
-        if place.end > last {
-            bail!("mutant {} overlaps another mutant", places[index - 1].2.name);
+        let range = ranges[index - 1].0.clone();
+        if range.end > last {
+            bail!("mutant {} overlaps another mutant", ranges[index - 1].2.name);
         }
-        last = place.start;
-        let mut code = text[place.clone()].to_owned();
+        last = range.start;
+        let mut code = text[range.clone()].to_owned();
         let is_statement = code.ends_with(';');
-        while index > 0 && places[index - 1].0 == place {
-            let (_, number, mutant) = &places[index - 1];
-            code = format!("if crate::mutant::awake({number}) {{ {} }} else {{ {code} }}", mutant.new);
+        while index > 0 && ranges[index - 1].0 == range {
+            let (_, number, mutant) = &ranges[index - 1];
+            code = format!("if crate::mutant::enabled({number}) {{ {} }} else {{ {code} }}", mutant.new);
             index -= 1;
         }
-        text.replace_range(place, &if is_statement { code } else { format!("({code})") });
+        text.replace_range(range, &if is_statement { code } else { format!("({code})") });
     }
     Ok(text)
 }

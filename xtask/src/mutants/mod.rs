@@ -26,8 +26,8 @@ const USAGE: &str = "usage: cargo xtask mutants [--rules] [--seeds N] [--seconds
 /// # Errors
 /// The catalogue does not match the code, or a check cannot run. A surviving mutant gives a non-zero exit status
 /// instead.
-pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let (budget, names) = options(words)?;
+pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
+    let (budget, names) = options(arguments)?;
     let mutants = read(root)?;
     if let Some(unknown) = names.iter().find(|name| !mutants.iter().any(|m| m.name == **name)) {
         bail!("unknown mutant {unknown}");
@@ -36,80 +36,80 @@ pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
     let copy = target.join("mutants");
     inject::make(root, &copy, &mutants)?;
     let chosen = |m: &Mutant| !m.name.starts_with(SILENT_GUARD) && (names.is_empty() || names.contains(&m.name));
-    let rules = words.iter().any(|word| word == "--rules");
-    let court = MutantRunner::build(&copy, budget, rules)?;
-    for judge in [ALL_SCENARIOS, ALL_TESTS, MutantCheck::Tests("guard::".into())] {
-        if let Some(finder) = court.ask(&judge, &[])? {
-            bail!("{finder} fails even without a mutant; fix that first");
+    let rules = arguments.iter().any(|argument| argument == "--rules");
+    let runner = MutantRunner::build(&copy, budget, rules)?;
+    for judge in [ALL_SCENARIOS, ALL_TESTS] {
+        if let Some(failure) = runner.run(&judge, &[])? {
+            bail!("{failure} fails even without a mutant; fix that first");
         }
     }
-    let silent = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
-    let silent: Vec<usize> = silent.map(|(index, _)| index + 1).collect();
+    let guard_disablers = mutants.iter().enumerate().filter(|(_, m)| m.name.starts_with(SILENT_GUARD));
+    let guard_disablers: Vec<usize> = guard_disablers.map(|(index, _)| index + 1).collect();
     println!("| mutant | found by | seconds |\n| --- | --- | --- |");
     let mut tried = 0;
     let mut survived = Vec::new();
     for (number, mutant) in (1..).zip(&mutants).filter(|(_, m)| chosen(m)) {
-        let begun = Instant::now();
+        let started = Instant::now();
         let found = if rules && matches!(mutant.judge, None | Some(MutantCheck::Seeds(_))) {
-            by_rules(&court, number, &silent)?
+            detect_by_invariants(&runner, number, &guard_disablers)?
         } else {
-            by_any(&court, mutant, number)?
+            detect_by_any_check(&runner, mutant, number)?
         };
         tried += 1;
         survived.extend(found.is_none().then_some(mutant.name.as_str()));
         let found = found.unwrap_or_else(|| format!("SURVIVED: {}", mutant.breaks));
-        println!("| {} | {found} | {:.1} |", mutant.name, begun.elapsed().as_secs_f64());
+        println!("| {} | {found} | {:.1} |", mutant.name, started.elapsed().as_secs_f64());
     }
     println!("mutants: {tried} tried, {} survived {}", survived.len(), survived.join(" "));
     Ok(if survived.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs the mutant's own check, then all others, cheapest first.
-fn by_any(court: &MutantRunner, mutant: &Mutant, number: usize) -> Result<Option<String>> {
-    if let Some(finder) = first(court, mutant.judge.as_slice(), number)? {
-        return Ok(Some(finder));
+fn detect_by_any_check(runner: &MutantRunner, mutant: &Mutant, number: usize) -> Result<Option<String>> {
+    if let Some(failure) = first_failure(runner, mutant.judge.as_slice(), number)? {
+        return Ok(Some(failure));
     }
-    let found = first(court, &[ALL_SCENARIOS, ALL_TESTS, MutantCheck::Seeds(0..court.budget.seeds)], number)?;
-    Ok(found.map(|finder| {
-        if mutant.judge.is_some() { format!("{finder}; NOT by the check in its `judge:` line") } else { finder }
+    let found = first_failure(runner, &[ALL_SCENARIOS, ALL_TESTS, MutantCheck::Seeds(0..runner.budget.seeds)], number)?;
+    Ok(found.map(|failure| {
+        if mutant.judge.is_some() { format!("{failure}; NOT by the check in its `judge:` line") } else { failure }
     }))
 }
 
 /// Runs simulator seeds. If the core's guard detects the mutant, they run again with the guard disabled.
-fn by_rules(court: &MutantRunner, number: usize, silent: &[usize]) -> Result<Option<String>> {
-    let seeds = MutantCheck::Seeds(0..court.budget.seeds);
-    let mut found = court.ask(&seeds, &[number])?;
-    if found.as_ref().is_some_and(|finder| finder.ends_with(GUARD)) {
-        found = court.ask(&seeds, &[silent, &[number]].concat())?;
+fn detect_by_invariants(runner: &MutantRunner, number: usize, guard_disablers: &[usize]) -> Result<Option<String>> {
+    let seeds = MutantCheck::Seeds(0..runner.budget.seeds);
+    let mut found = runner.run(&seeds, &[number])?;
+    if found.as_ref().is_some_and(|failure| failure.ends_with(GUARD)) {
+        found = runner.run(&seeds, &[guard_disablers, &[number]].concat())?;
     }
     if found.is_none() {
-        found = first(court, &[ALL_SCENARIOS, ALL_TESTS], number)?
-            .map(|finder| format!("{finder}; NOT by the simulator's invariants"));
+        found = first_failure(runner, &[ALL_SCENARIOS, ALL_TESTS], number)?
+            .map(|failure| format!("{failure}; NOT by the simulator's invariants"));
     }
     Ok(found)
 }
 
-fn first(court: &MutantRunner, judges: &[MutantCheck], number: usize) -> Result<Option<String>> {
-    judges.iter().find_map(|judge| court.ask(judge, &[number]).transpose()).transpose()
+fn first_failure(runner: &MutantRunner, checks: &[MutantCheck], number: usize) -> Result<Option<String>> {
+    checks.iter().find_map(|judge| runner.run(judge, &[number]).transpose()).transpose()
 }
 
-fn options(words: &[String]) -> Result<(MutantBudget, Vec<String>)> {
+fn options(arguments: &[String]) -> Result<(MutantBudget, Vec<String>)> {
     let mut budget = MutantBudget { seeds: 20_000, seconds: 60, jobs: 2 };
     let mut names = Vec::new();
-    let mut words = words.iter();
-    while let Some(word) = words.next() {
-        let place = match word.as_str() {
+    let mut arguments = arguments.iter();
+    while let Some(argument) = arguments.next() {
+        let limit = match argument.as_str() {
             "--rules" => continue,
             "--seeds" => &mut budget.seeds,
             "--seconds" => &mut budget.seconds,
             "--jobs" => &mut budget.jobs,
-            _ if word.starts_with('-') => bail!("unknown option {word}\n{USAGE}"),
+            _ if argument.starts_with('-') => bail!("unknown option {argument}\n{USAGE}"),
             _ => {
-                names.push(word.clone());
+                names.push(argument.clone());
                 continue;
             }
         };
-        *place = words.next().and_then(|w| w.parse().ok()).with_context(|| format!("{word} needs a number"))?;
+        *limit = arguments.next().and_then(|w| w.parse().ok()).with_context(|| format!("{argument} needs a number"))?;
     }
     Ok((budget, names))
 }
@@ -125,8 +125,8 @@ fn read(root: &Path) -> Result<Vec<Mutant>> {
         let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         let more = catalogue::read(&text);
         let more = more.map_err(|(line, what)| anyhow::anyhow!("{}:{line}: {what}", file.display()))?;
-        if let Some(twice) = more.iter().find(|m| mutants.iter().any(|other| other.name == m.name)) {
-            bail!("duplicate mutant {}", twice.name);
+        if let Some(duplicate) = more.iter().find(|m| mutants.iter().any(|other| other.name == m.name)) {
+            bail!("duplicate mutant {}", duplicate.name);
         }
         mutants.extend(more);
     }

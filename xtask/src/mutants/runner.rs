@@ -1,7 +1,7 @@
 //! Runs one check against a mutant: scenarios, the core's unit tests, or simulator seeds.
 
 use super::catalogue::MutantCheck;
-use super::inject::VARIABLE;
+use super::inject::{MUTATED_CRATES, VARIABLE};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,8 @@ pub struct MutantBudget {
 pub struct MutantRunner {
     simulator: PathBuf,
     scenarios: PathBuf,
-    tests: PathBuf,
+    /// Each mutated crate, and the executable of its unit tests.
+    tests: Vec<(&'static str, PathBuf)>,
     pub budget: MutantBudget,
 }
 
@@ -38,21 +39,24 @@ impl MutantRunner {
     /// The mutated code does not compile. The error includes cargo's output.
     pub fn build(copy: &Path, budget: MutantBudget, optimised: bool) -> Result<MutantRunner> {
         let target = copy.with_file_name("mutants-build");
-        let cargo = |words: &str| {
+        let cargo = |arguments: &str| {
             let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-            command.args(words.split(' ')).arg("--locked").current_dir(copy).env("CARGO_TARGET_DIR", &target);
+            command.args(arguments.split(' ')).arg("--locked").current_dir(copy).env("CARGO_TARGET_DIR", &target);
             let output = command.output().context("cannot run cargo")?;
-            let said = String::from_utf8_lossy(&output.stderr).into_owned();
-            ensure!(output.status.success(), "the mutated code does not build:\n{said}");
-            Ok(said)
+            let printed = String::from_utf8_lossy(&output.stderr).into_owned();
+            ensure!(output.status.success(), "the mutated code does not build:\n{printed}");
+            Ok(printed)
         };
-        let program = |said: String| {
-            let path = said.rsplit_once('(').and_then(|(_, rest)| rest.split(')').next());
+        let program = |printed: String| {
+            let path = printed.rsplit_once('(').and_then(|(_, rest)| rest.split(')').next());
             path.map(PathBuf::from).context("cannot find the test executable in cargo's output")
         };
         // This builds the simulator too.
         let scenarios = program(cargo("test --no-run --package systole-sim --test scenarios")?)?;
-        let tests = program(cargo("test --no-run --package systole-core --lib")?)?;
+        let mut tests = Vec::new();
+        for name in MUTATED_CRATES {
+            tests.push((name, program(cargo(&format!("test --no-run --package systole-{name} --lib"))?)?));
+        }
         if optimised {
             cargo("build --profile sim --package systole-sim")?;
         }
@@ -60,11 +64,10 @@ impl MutantRunner {
         Ok(MutantRunner { simulator, scenarios, tests, budget })
     }
 
-    fn command(&self, judge: &MutantCheck) -> Command {
-        let (program, words) = match judge {
+    fn commands(&self, check: &MutantCheck) -> Vec<Command> {
+        let (program, arguments) = match check {
             MutantCheck::Scenarios(_) => (&self.scenarios, "every_scenario --nocapture --quiet".to_owned()),
-            MutantCheck::Tests(word) if word.starts_with("guard") => (&self.tests, word.clone()),
-            MutantCheck::Tests(word) => (&self.tests, format!("--skip guard:: {word}")),
+            MutantCheck::Tests(filter) => return self.unit_tests(filter),
             MutantCheck::Data(count) => {
                 (&self.simulator, format!("hunt --data --seeds {count} --jobs {}", self.budget.jobs))
             }
@@ -79,31 +82,46 @@ impl MutantRunner {
             }
         };
         let mut command = Command::new(program);
-        command.args(words.split_whitespace()).env_remove("SCENARIOS");
-        if let MutantCheck::Scenarios(word) = judge {
-            command.env("SCENARIO", word);
+        command.args(arguments.split_whitespace()).env_remove("SCENARIOS");
+        if let MutantCheck::Scenarios(filter) = check {
+            command.env("SCENARIO", filter);
         }
-        command
+        vec![command]
+    }
+
+    fn unit_tests(&self, filter: &str) -> Vec<Command> {
+        let mut commands = Vec::new();
+        for (name, program) in &self.tests {
+            // A filter may start with the name of a crate, which is not part of its test names.
+            let (first, rest) = filter.split_once("::").unwrap_or((filter, ""));
+            let mut command = Command::new(program);
+            command.args(if first == *name { rest } else { filter }.split_whitespace());
+            commands.push(command);
+        }
+        commands
     }
 
     /// Runs a check with the given mutants enabled, until its first failure. Returns what failed, in the syntax of a
-    /// `judge:` line.
+    /// `check:` line.
     ///
     /// # Errors
     /// The check cannot be run.
-    pub fn ask(&self, judge: &MutantCheck, awake: &[usize]) -> Result<Option<String>> {
-        let awake: Vec<String> = awake.iter().map(usize::to_string).collect();
-        let log = self.simulator.with_file_name(format!("mutant-{}.log", awake.join("-")));
+    pub fn run(&self, check: &MutantCheck, enabled: &[usize]) -> Result<Option<String>> {
+        self.commands(check).into_iter().find_map(|command| self.run_command(command, enabled).transpose()).transpose()
+    }
+
+    fn run_command(&self, mut command: Command, enabled: &[usize]) -> Result<Option<String>> {
+        let enabled: Vec<String> = enabled.iter().map(usize::to_string).collect();
+        let log = self.simulator.with_file_name(format!("mutant-{}.log", enabled.join("-")));
         let file = File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
-        let mut command = self.command(judge);
-        command.env(VARIABLE, awake.join(",")).stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
+        command.env(VARIABLE, enabled.join(",")).stdin(Stdio::null()).stdout(file).stderr(Stdio::null());
         let mut child = command.spawn().with_context(|| format!("cannot run {command:?}"))?;
         let end = Instant::now() + Duration::from_secs(self.budget.seconds) + GRACE;
-        let finder = loop {
+        let failure = loop {
             let ended = child.try_wait()?;
-            let said = std::fs::read(&log).unwrap_or_default();
-            match (String::from_utf8_lossy(&said).lines().find_map(finder), ended) {
-                (Some(finder), _) => break Some(finder),
+            let printed = std::fs::read(&log).unwrap_or_default();
+            match (String::from_utf8_lossy(&printed).lines().find_map(parse_failure), ended) {
+                (Some(failure), _) => break Some(failure),
                 (None, Some(status)) if status.success() => break None,
                 (None, Some(status)) if status.code() == Some(101) => break Some("a panic".to_owned()),
                 (None, Some(status)) => bail!("{command:?} ended with {status}"),
@@ -112,11 +130,11 @@ impl MutantRunner {
             }
         };
         child.kill().and_then(|()| child.wait()).context("cannot stop the test process")?;
-        Ok(finder)
+        Ok(failure)
     }
 }
 
-fn finder(line: &str) -> Option<String> {
+fn parse_failure(line: &str) -> Option<String> {
     if let Some(failed) = line.strip_suffix(" ... FAILED") {
         return Some(failed.replacen("test ", "tests ", 1).replace("cluster::tests::", ""));
     }

@@ -19,12 +19,14 @@ use tiers::Tier;
 /// The make target whose tests need the programs of the released versions.
 const UPGRADE: &str = "upgrade";
 
-/// Runs the tests of the make target in `words[0]`. The remaining arguments, such as `sudo`, prefix each test program.
+/// Runs the tests of the make target in `arguments[0]`. The remaining arguments, such as `sudo`, prefix each test program.
 ///
 /// # Errors
 /// Something does not compile or start, or the tiers name a test that does not exist. A failed test is a non-zero exit status.
-pub fn main(root: &Path, words: &[String]) -> Result<ExitCode> {
-    let Some((target, prefix)) = words.split_first() else { bail!("name a make target, such as test or test-full") };
+pub fn main(root: &Path, arguments: &[String]) -> Result<ExitCode> {
+    let Some((target, prefix)) = arguments.split_first() else {
+        bail!("name a make target, such as test or test-full")
+    };
     let launcher = Launcher { prefix: prefix.to_vec(), environment: Vec::new() };
     let outcome = match target.as_str() {
         "test" => run_tier(root, &launcher, Tier::Quick)?.0,

@@ -8,8 +8,17 @@ use std::path::PathBuf;
 use std::process::{Command, ExitStatus, Stdio};
 
 /// Crates whose tests start real processes and wait for them. Tests that only compute run at a lower priority.
-const STARTS_PROCESSES: [&str; 3] = ["crates/systole ", "crates/lab ", "crates/replica "];
-/// Test threads of such a program. Most wait for the lab, which admits as many as the processors can carry.
+const STARTS_PROCESSES: [&str; 8] = [
+    "crates/systole ",
+    "crates/systoled ",
+    "crates/host ",
+    "crates/heart ",
+    "crates/drivers ",
+    "crates/hands ",
+    "crates/lab ",
+    "crates/replica ",
+];
+/// The number of test threads in those crates. Most of them wait, because the lab limits how many tests run at once.
 const THREADS: &str = "32";
 /// Marks the end of a program in its output. No test prints this line.
 const END_MARK: &str = "\0ended";
@@ -71,7 +80,7 @@ impl TestProgram {
 /// Starts test programs.
 #[derive(Debug)]
 pub struct Launcher {
-    /// Words before the program, such as `sudo`.
+    /// The command that wraps each test program, such as `sudo`.
     pub prefix: Vec<String>,
     pub environment: Vec<(&'static str, String)>,
 }
@@ -117,12 +126,12 @@ impl Launcher {
     }
 
     fn command(&self, program: &TestProgram, names: &[String]) -> Result<Command> {
-        let mut words: Vec<&str> = self.prefix.iter().map(String::as_str).collect();
+        let mut arguments: Vec<&str> = self.prefix.iter().map(String::as_str).collect();
         if !program.starts_processes() {
-            words.extend(["nice", "-n", "10"]);
+            arguments.extend(["nice", "-n", "10"]);
         }
-        words.push(program.path.to_str().context("the path of the test program is not UTF-8")?);
-        let (first, rest) = words.split_first().context("no program")?;
+        arguments.push(program.path.to_str().context("the path of the test program is not UTF-8")?);
+        let (first, rest) = arguments.split_first().context("no program")?;
         let mut command = Command::new(first);
         command.args(rest).args(["--color", "never", "--include-ignored", "--exact"]).args(names);
         command.current_dir(&program.directory).env("CARGO_MANIFEST_DIR", &program.directory);

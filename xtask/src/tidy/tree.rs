@@ -8,8 +8,8 @@ use std::path::Path;
 /// Directories of generated files and test data, which may contain any bytes.
 const SKIPPED_DIRECTORIES: [&str; 6] = ["target", ".git", "vectors", "snapshots", "corpus", "dictionaries"];
 /// The extensions of source files. Files without an extension, such as Makefile, are read too.
-const ENDINGS: [&str; 14] =
-    ["rs", "md", "svg", "jsonl", "mutants", "toml", "sh", "service", "html", "css", "js", "yml", "8", "1"];
+const EXTENSIONS: [&str; 15] =
+    ["rs", "md", "svg", "jsonl", "mutants", "toml", "lock", "sh", "service", "html", "css", "js", "yml", "8", "1"];
 
 /// The workspace as text.
 #[derive(Debug, Default)]
@@ -47,9 +47,14 @@ impl SourceTree {
         self.files.iter().filter_map(|file| file.rust.as_ref().map(|source| (file, source)))
     }
 
+    /// Returns the text file at a path relative to the workspace.
+    pub fn file(&self, path: &str) -> Option<&TextFile> {
+        self.files.iter().find(|file| file.path == path)
+    }
+
     /// Whether there is a file of that path.
     pub fn has(&self, path: &str) -> bool {
-        self.files.iter().any(|file| file.path == path) || self.others.iter().any(|other| other == path)
+        self.file(path).is_some() || self.others.iter().any(|other| other == path)
     }
 
     /// Returns the median length of the Rust files in lines, or 0 if there are none.
@@ -71,7 +76,7 @@ fn collect(directory: &Path, prefix: &str, tree: &mut SourceTree) -> Result<()> 
             if !SKIPPED_DIRECTORIES.contains(&name.as_str()) {
                 collect(&entry.path(), &format!("{path}/"), tree)?;
             }
-        } else if kind.is_file() && !is_written_by_hand(&name) {
+        } else if kind.is_file() && !is_text_file(&name) {
             tree.others.push(path);
         } else if kind.is_file() && name != ".git" {
             let bytes = fs::read(entry.path()).with_context(|| format!("cannot read {}", entry.path().display()))?;
@@ -83,9 +88,9 @@ fn collect(directory: &Path, prefix: &str, tree: &mut SourceTree) -> Result<()> 
     Ok(())
 }
 
-fn is_written_by_hand(name: &str) -> bool {
+fn is_text_file(name: &str) -> bool {
     match name.rsplit_once('.') {
         None | Some(("", _)) => true,
-        Some((_, ending)) => ENDINGS.contains(&ending),
+        Some((_, extension)) => EXTENSIONS.contains(&extension),
     }
 }

@@ -42,7 +42,7 @@ pub struct Mutant {
 /// A set of checks that may detect a mutant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MutantCheck {
-    /// The unit tests of the core with this word in their names.
+    /// The unit tests of types, guard and core with this text in their names. `guard` also selects all tests of that crate.
     Tests(String),
     /// The scenarios with this word in their names.
     Scenarios(String),
@@ -57,8 +57,8 @@ pub enum MutantCheck {
 impl MutantCheck {
     fn read(text: &str) -> Option<MutantCheck> {
         match text.split_once(' ')? {
-            ("tests", word) => Some(MutantCheck::Tests(word.to_owned())),
-            ("scenario", word) => Some(MutantCheck::Scenarios(word.to_owned())),
+            ("tests", key) => Some(MutantCheck::Tests(key.to_owned())),
+            ("scenario", key) => Some(MutantCheck::Scenarios(key.to_owned())),
             ("data", count) => count.parse().ok().map(MutantCheck::Data),
             ("ready", count) => count.parse().ok().map(MutantCheck::Ready),
             ("seed", number) => number.parse().ok().map(|seed: u64| MutantCheck::Seeds(seed..seed.saturating_add(1))),
@@ -110,11 +110,11 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, CatalogueErrorAt> {
         if line.starts_with('#') {
             continue;
         }
-        let Some((word, value)) = line.split_once(": ") else {
+        let Some((key, value)) = line.split_once(": ") else {
             return Err((number, CatalogueError::NotKeyValue));
         };
         let mutant = current.get_or_insert_with(|| Mutant { line: number, ..Mutant::default() });
-        let place = match word {
+        let field = match key {
             "mutant" => &mut mutant.name,
             "breaks" => &mut mutant.breaks,
             "file" => &mut mutant.file,
@@ -125,12 +125,12 @@ pub fn read(text: &str) -> Result<Vec<Mutant>, CatalogueErrorAt> {
                 mutant.judge = Some(MutantCheck::read(value).ok_or(unknown)?);
                 continue;
             }
-            _ => return Err((number, CatalogueError::UnknownKey { key: word.to_owned() })),
+            _ => return Err((number, CatalogueError::UnknownKey { key: key.to_owned() })),
         };
-        if !place.is_empty() {
-            return Err((number, CatalogueError::DuplicateKey { key: word.to_owned() }));
+        if !field.is_empty() {
+            return Err((number, CatalogueError::DuplicateKey { key: key.to_owned() }));
         }
-        value.clone_into(place);
+        value.clone_into(field);
     }
     finish(current, &mut mutants)?;
     Ok(mutants)
@@ -154,7 +154,7 @@ impl Mutant {
     ///
     /// # Errors
     /// `at` marks no code, or does not match exactly once.
-    pub fn place(&self, text: &str) -> Result<Range<usize>> {
+    pub fn locate(&self, text: &str) -> Result<Range<usize>> {
         let marked = self.at.split_once('«').and_then(|(before, rest)| {
             let (old, after) = rest.split_once('»')?;
             Some((before, old, after))

@@ -10,17 +10,17 @@ fn entry() -> Mutant {
 }
 
 #[test]
-fn an_entry_says_where_it_goes() {
+fn entry_locates_the_marked_code() {
     let text = "fn f() { if a >= b { g() } }";
-    assert_eq!(&text[entry().place(text).unwrap()], "a >= b");
+    assert_eq!(&text[entry().locate(text).unwrap()], "a >= b");
 }
 
 #[test]
 fn location_must_match_exactly_once() {
-    assert!(entry().place("if a > b {").unwrap_err().to_string().contains("not found"));
-    assert!(entry().place("if a >= b {} if a >= b {}").unwrap_err().to_string().contains("more than once"));
+    assert!(entry().locate("if a > b {").unwrap_err().to_string().contains("not found"));
+    assert!(entry().locate("if a >= b {} if a >= b {}").unwrap_err().to_string().contains("more than once"));
     let unmarked = Mutant { at: "if a >= b {".into(), ..entry() };
-    assert!(unmarked.place("if a >= b {").unwrap_err().to_string().contains("marks nothing"));
+    assert!(unmarked.locate("if a >= b {").unwrap_err().to_string().contains("marks nothing"));
 }
 
 #[test]

@@ -3,13 +3,15 @@
 mod comments;
 mod cycles;
 mod dependencies;
+mod directories;
 mod docs;
 mod ignored;
-mod layers;
+mod isolation;
 mod mutants;
 mod phrases;
 mod purity;
 mod roots;
+mod rustdoc;
 mod shape;
 mod words;
 
@@ -29,7 +31,9 @@ pub fn all(tree: &SourceTree) -> Vec<TidyViolation> {
         purity::check,
         roots::check,
         shape::check,
-        layers::check,
+        isolation::check,
+        directories::check,
+        rustdoc::check,
         words::check,
     ];
     let mut findings: Vec<TidyViolation> = rules.iter().flat_map(|rule| rule(tree)).collect();

@@ -71,15 +71,15 @@ fn test_items(masked: &str) -> Vec<(usize, usize)> {
 /// Offset of the `;` or of the closing brace that ends the item beginning at `from`.
 pub fn item_end(masked: &str, from: usize) -> usize {
     let mut depth = 0_usize;
-    let mut round = 0_usize;
+    let mut brackets = 0_usize;
     for (offset, byte) in masked.bytes().enumerate().skip(from) {
         match byte {
-            b'(' | b'[' => round += 1,
-            b')' | b']' => round = round.saturating_sub(1),
+            b'(' | b'[' => brackets += 1,
+            b')' | b']' => brackets = brackets.saturating_sub(1),
             b'{' => depth += 1,
             b'}' if depth <= 1 => return offset,
             b'}' => depth -= 1,
-            b';' if depth == 0 && round == 0 => return offset,
+            b';' if depth == 0 && brackets == 0 => return offset,
             _ => {}
         }
     }

@@ -9,7 +9,7 @@ use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "a reader of the code cannot look it up";
 /// The names of documents that are not in the repository.
-const PAPERS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
+const EXTERNAL_DOCUMENTS: [&str; 4] = ["DESIGN", "QUIRKS", "INVARIANTS", "reference FD"];
 
 /// Returns the violations of this rule.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
@@ -26,14 +26,14 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
                     fix: fix.to_owned(),
                 });
             };
-            for page in pages(comment).filter(|page| !is_here(tree, page)) {
+            for page in cited_paths(comment).filter(|page| !exists(tree, page)) {
                 add(
                     format!("a comment cites {page}, which does not exist"),
                     "correct the path, or state the fact itself",
                 );
             }
-            for paper in PAPERS.iter().filter(|paper| has_word(comment, paper)) {
-                add(format!("a comment cites {paper}"), "state the fact itself");
+            for document in EXTERNAL_DOCUMENTS.iter().filter(|document| has_word(comment, document)) {
+                add(format!("a comment cites {document}"), "state the fact itself");
             }
             if names_a_seed(comment) {
                 add("a comment names a seed".to_owned(), "describe the failure instead");
@@ -46,21 +46,21 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
 /// Returns a line's comment. In files other than Rust and Markdown, that is a line starting with `#`.
 fn comment<'a>(file: &TextFile, index: usize, line: &'a str) -> Option<&'a str> {
     match &file.rust {
-        Some(source) => of_rust(source, index, line),
+        Some(source) => rust_comment(source, index, line),
         None if file.path.ends_with(".md") || !line.trim_start().starts_with('#') => None,
         None => Some(line),
     }
 }
 
 /// Returns the text from the first `//` that no code follows.
-fn of_rust<'a>(source: &RustSource, index: usize, line: &'a str) -> Option<&'a str> {
+fn rust_comment<'a>(source: &RustSource, index: usize, line: &'a str) -> Option<&'a str> {
     let code = source.code.get(index)?;
     let ends = |at: &usize| code.get(*at..).is_some_and(|rest| rest.trim().is_empty());
     line.match_indices("//").map(|(at, _)| at).find(ends).and_then(|at| line.get(at..))
 }
 
 /// Words that are the path of a page or of a source file.
-fn pages(comment: &str) -> impl Iterator<Item = &str> {
+fn cited_paths(comment: &str) -> impl Iterator<Item = &str> {
     let is_path = |c: char| c.is_alphanumeric() || matches!(c, '/' | '.' | '-' | '_');
     comment
         .split(move |c| !is_path(c))
@@ -68,7 +68,7 @@ fn pages(comment: &str) -> impl Iterator<Item = &str> {
         .filter(|word| word.ends_with(".md") || word.ends_with(".rs") || word.contains("decisions/0"))
 }
 
-fn is_here(tree: &SourceTree, page: &str) -> bool {
+fn exists(tree: &SourceTree, page: &str) -> bool {
     let ends = |path: &str| path.strip_suffix(page).is_some_and(|before| before.is_empty() || before.ends_with('/'));
     tree.files.iter().any(|file| ends(&file.path) || file.path.contains(&format!("{page}-")))
 }

@@ -3,14 +3,13 @@
 #[cfg(test)]
 mod tests;
 
-use super::layers::SUBSYSTEMS;
 use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::RustSource;
 use crate::tidy::tree::SourceTree;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The core has a stricter limit: each file is a component, and only a rule and its types may form a cycle.
-const CORE: &str = "crates/core";
+const CORE: [&str; 3] = ["crates/types", "crates/guard", "crates/core"];
 
 /// Source files by module path.
 type Modules<'a> = BTreeMap<String, &'a RustSource>;
@@ -25,21 +24,21 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
         let module = path.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
         crates.entry(name).or_default().insert(if module == "lib" { String::new() } else { module }, source);
     }
-    crates.iter().flat_map(|(name, modules)| of_crate(name, modules)).collect()
+    crates.iter().flat_map(|(name, modules)| check_crate(name, modules)).collect()
 }
 
-fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
-    let mut arrows = ImportGraph::new();
+fn check_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
+    let mut graph = ImportGraph::new();
     for module in modules.keys() {
-        arrows
+        graph
             .entry(component(name, module))
             .or_default()
             .extend(imports(module, modules).map(|other| component(name, &other)));
     }
     let reached: BTreeMap<_, _> =
-        arrows.keys().map(|component| (component.as_str(), reached_from(component, &arrows))).collect();
-    let most = match name {
-        CORE => 3,
+        graph.keys().map(|component| (component.as_str(), reached_from(component, &graph))).collect();
+    let limit = match name {
+        _ if CORE.contains(&name) => 3,
         // The simulator's files all extend `World` with methods and state. This limit may only decrease.
         "crates/sim" => 22,
         _ => 4,
@@ -47,12 +46,12 @@ fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
     let mut findings = Vec::new();
     for (component, reaches) in &reached {
         let back = |other: &&str| reached.get(other).is_some_and(|theirs| theirs.contains(component));
-        let circle: Vec<&str> = reaches.iter().copied().filter(back).collect();
-        if circle.len() > most && circle.first() == Some(component) {
+        let cycle: Vec<&str> = reaches.iter().copied().filter(back).collect();
+        if cycle.len() > limit && cycle.first() == Some(component) {
             findings.push(TidyViolation {
                 path: format!("{name}/src/{}.rs", component.replace("::", "/")),
                 line: 1,
-                what: format!("{} modules form an import cycle: {}", circle.len(), circle.join(", ")),
+                what: format!("{} modules form an import cycle: {}", cycle.len(), cycle.join(", ")),
                 why: "none of them can be understood without reading all the others",
                 fix: "move the type that closes the cycle to the module that owns it".to_owned(),
             });
@@ -61,20 +60,20 @@ fn of_crate(name: &str, modules: &Modules<'_>) -> Vec<TidyViolation> {
     findings
 }
 
-/// Returns a module's component. Within the program's subsystems, each submodule is a component.
+/// Returns a module's component. Each submodule of `commands` is a component of its own.
 fn component(name: &str, module: &str) -> String {
-    let in_wing = module.split("::").next().is_some_and(|first| SUBSYSTEMS.contains(&first));
-    let depth = if name == CORE { usize::MAX } else { 1 + usize::from(in_wing) };
+    let is_command = module.split("::").next() == Some("commands");
+    let depth = if CORE.contains(&name) { usize::MAX } else { 1 + usize::from(is_command) };
     module.split("::").take(depth).collect::<Vec<_>>().join("::")
 }
 
 /// Returns the components that one imports, directly or indirectly.
-fn reached_from<'a>(component: &'a str, arrows: &'a ImportGraph) -> BTreeSet<&'a str> {
+fn reached_from<'a>(component: &'a str, graph: &'a ImportGraph) -> BTreeSet<&'a str> {
     let mut reached = BTreeSet::new();
     let mut next = vec![component];
     while let Some(component) = next.pop() {
         next.extend(
-            arrows.get(component).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)),
+            graph.get(component).into_iter().flatten().map(String::as_str).filter(|other| reached.insert(*other)),
         );
     }
     reached
@@ -82,17 +81,17 @@ fn reached_from<'a>(component: &'a str, arrows: &'a ImportGraph) -> BTreeSet<&'a
 
 /// The files that define what a file imports.
 fn imports(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = String> {
-    let uses = named(module, modules).filter(|(shared, _)| !shared);
-    uses.filter_map(|(_, path)| home(path, modules))
+    let uses = imported_paths(module, modules).filter(|(is_reexport, _)| !is_reexport);
+    uses.filter_map(|(_, path)| defining_module(path, modules))
 }
 
 /// Returns the crate-relative path of each import in a module, and whether it is re-exported.
-fn named(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = (bool, String)> {
+fn imported_paths(module: &str, modules: &Modules<'_>) -> impl Iterator<Item = (bool, String)> {
     let source = modules.get(module);
     let uses = source.into_iter().flat_map(|source| source.uses.iter().filter(|(line, _)| !source.is_test(*line)));
     uses.filter_map(move |(line, path)| {
-        let shared = source?.code.get(line - 1)?.trim_start().starts_with("pub");
-        Some((shared, from_root(module, path, modules)?))
+        let is_reexport = source?.code.get(line - 1)?.trim_start().starts_with("pub");
+        Some((is_reexport, from_root(module, path, modules)?))
     })
 }
 
@@ -116,14 +115,15 @@ fn join(module: &str, path: &str) -> String {
 }
 
 /// Returns the module that defines a path, following re-exports.
-fn home(path: String, modules: &Modules<'_>) -> Option<String> {
+fn defining_module(path: String, modules: &Modules<'_>) -> Option<String> {
     if modules.contains_key(&path) {
         return Some(path);
     }
     let (module, name) = path.rsplit_once("::")?;
-    let shared = named(module, modules).find(|(shared, path)| *shared && path.ends_with(&format!("::{name}")));
-    match shared {
-        Some((_, path)) => home(path, modules),
-        None => home(module.to_owned(), modules),
+    let is_reexport = imported_paths(module, modules)
+        .find(|(is_reexport, path)| *is_reexport && path.ends_with(&format!("::{name}")));
+    match is_reexport {
+        Some((_, path)) => defining_module(path, modules),
+        None => defining_module(module.to_owned(), modules),
     }
 }

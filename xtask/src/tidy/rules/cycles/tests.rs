@@ -38,12 +38,12 @@ fn cycle_of_three_is_allowed_and_reexports_do_not_count() {
 
 #[test]
 fn outside_the_core_cycles_are_counted_by_component() {
-    let circle = |last: &str| {
-        let next = |room: &str| format!("use crate::hands::{}::Thing;\n", room.replace('/', "::"));
+    let cycle = |last: &str| {
+        let next = |module: &str| format!("use crate::commands::{}::Thing;\n", module.replace('/', "::"));
         let ring = [("a", "b"), ("b/mod", "c"), ("c", "d"), ("d", last), (last, "a")];
-        let files = ring.map(|(file, to)| (format!("crates/systole/src/hands/{file}.rs"), next(to)));
+        let files = ring.map(|(file, to)| (format!("crates/systole/src/commands/{file}.rs"), next(to)));
         places(&check(&tree(&files.each_ref().map(|(path, text)| (path.as_str(), text.as_str())))))
     };
-    assert_eq!(circle("e"), ["crates/systole/src/hands/a.rs:1"]);
-    assert_eq!(circle("d/below"), [""; 0]);
+    assert_eq!(cycle("e"), ["crates/systole/src/commands/a.rs:1"]);
+    assert_eq!(cycle("d/below"), [""; 0]);
 }

@@ -10,40 +10,55 @@ use crate::tidy::tree::{SourceTree, TextFile};
 
 const WHY: &str = "one-way dependencies keep each crate small and testable";
 
-/// Each crate's directory, and the workspace crates that it may depend on. An unlisted crate is a violation.
-const ALLOWED: [(&str, &[&str]); 12] = [
-    ("crates/core", &[]),
-    ("crates/wire", &["systole-core"]),
-    ("crates/config", &["systole-core"]),
+/// Each crate's directory, and the workspace crates that it may depend on, without the prefix `systole-`. An unlisted crate is a
+/// violation.
+const ALLOWED: [(&str, &[&str]); 20] = [
+    ("crates/types", &[]),
+    ("crates/guard", &["types"]),
+    ("crates/core", &["types", "guard"]),
+    ("crates/wire", &["types", "core"]),
+    ("crates/config", &["types"]),
     ("crates/sys", &[]),
-    ("crates/replica", &[]),
-    ("crates/recording", &["systole-core"]),
-    ("crates/sim", &["systole-core", "systole-wire", "systole-config", "systole-recording"]),
-    ("crates/lab", &["systole-wire", "systole-config", "systole-sys"]),
-    ("crates/manual", &["systole-config"]),
+    ("crates/protocol", &["types", "core", "config", "sys"]),
+    ("crates/host", &["types", "core", "wire", "config", "sys", "protocol"]),
+    ("crates/heart", &["types", "core", "wire", "config", "sys", "protocol", "host"]),
+    // The lab is optional, for the feature `testing`.
+    ("crates/drivers", &["types", "config", "sys", "protocol", "host", "lab"]),
+    ("crates/hands", &["types", "core", "wire", "config", "sys", "protocol", "host", "drivers"]),
+    ("crates/systoled", &["types", "core", "wire", "config", "sys", "protocol", "host", "heart", "drivers", "hands"]),
+    ("crates/recording", &["types", "core"]),
+    ("crates/sim", &["types", "core", "wire", "config", "recording"]),
+    ("crates/lab", &["sys"]),
     (
         "crates/systole",
         &[
-            "systole-core",
-            "systole-wire",
-            "systole-config",
-            "systole-sys",
-            "systole-recording",
-            "systole-sim",
-            "systole-lab",
-            "systole-manual",
+            "types",
+            "core",
+            "wire",
+            "config",
+            "sys",
+            "protocol",
+            "host",
+            "drivers",
+            "hands",
+            "systoled",
+            "recording",
+            "sim",
+            "lab",
         ],
     ),
+    ("crates/replica", &[]),
+    ("crates/manual", &["config"]),
     ("xtask", &[]),
-    ("fuzz", &["systole-core", "systole-wire", "systole-config", "systole-sys"]),
+    ("fuzz", &["types", "core", "wire", "config", "sys", "protocol"]),
 ];
 
+/// Further dependencies that only a crate's tests may have.
+const ALLOWED_IN_TESTS: [(&str, &str); 2] = [("crates/host", "drivers"), ("crates/systole", "manual")];
+
 /// Crates that systole may use only under the given path.
-const RESTRICTED: [(&str, &str); 3] = [
-    ("systole_lab", "crates/systole/src/ctl/demo"),
-    ("systole_sim", "crates/systole/src/ctl/rehearse"),
-    ("systole_manual", "crates/systole/tests"),
-];
+const RESTRICTED: [(&str, &str); 2] =
+    [("systole_lab", "crates/systole/src/commands/demo"), ("systole_sim", "crates/systole/src/commands/rehearse")];
 
 /// Returns the violations of this rule.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
@@ -53,8 +68,9 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
             manifest(directory, file, &mut findings);
         }
     }
-    for (name, home) in RESTRICTED {
-        let outside = |file: &&TextFile| file.path.starts_with("crates/systole/src/") && !file.path.starts_with(home);
+    for (name, allowed_path) in RESTRICTED {
+        let outside =
+            |file: &&TextFile| file.path.starts_with("crates/systole/src/") && !file.path.starts_with(allowed_path);
         for file in tree.files.iter().filter(outside) {
             let Some(source) = &file.rust else { continue };
             for (line, _) in source.shipped().filter(|(_, code)| has_word(code, name)) {
@@ -62,8 +78,8 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
                     path: file.path.clone(),
                     line,
                     what: format!("uses {name}"),
-                    why: "the daemon must not depend on the lab or the simulator",
-                    fix: format!("use it only under {home}"),
+                    why: "commands that operate a real cluster must not depend on the lab or the simulator",
+                    fix: format!("use it only under {allowed_path}"),
                 });
             }
         }
@@ -79,13 +95,14 @@ fn manifest(directory: &str, file: &TextFile, findings: &mut Vec<TidyViolation>)
         add(
             1,
             "this crate has no list of allowed dependencies".to_owned(),
-            "add it to the table in xtask/src/tidy/rules/arrows.rs".to_owned(),
+            "add it to the table in xtask/src/tidy/rules/dependencies/mod.rs".to_owned(),
         );
         return;
     };
-    for (line, name) in dependencies(&file.text) {
-        let ours = name == "systole" || name == "xtask" || name.starts_with("systole-");
-        if ours && !allowed.contains(&name.as_str()) {
+    for Dependency { line, name, is_normal } in dependencies(&file.text) {
+        let short_name = name.trim_start_matches("systole-");
+        let for_tests = !is_normal && ALLOWED_IN_TESTS.contains(&(directory, short_name));
+        if is_ours(&name) && !allowed.contains(&short_name) && !for_tests {
             add(
                 line,
                 format!("{directory} uses {name}"),
@@ -107,8 +124,23 @@ fn manifest(directory: &str, file: &TextFile, findings: &mut Vec<TidyViolation>)
     }
 }
 
-/// Names of the packages a manifest depends on, in whichever of the ways TOML offers, with their lines.
-fn dependencies(text: &str) -> Vec<(usize, String)> {
+/// Returns whether a package belongs to this workspace.
+pub fn is_ours(package: &str) -> bool {
+    package == "xtask" || package.starts_with("systole")
+}
+
+/// One dependency in a manifest.
+pub struct Dependency {
+    /// The line number, starting at 1.
+    pub line: usize,
+    pub name: String,
+    /// False for a dependency of tests or build scripts.
+    pub is_normal: bool,
+}
+
+/// Returns the dependencies in a manifest, whether written inline or as tables.
+pub fn dependencies(text: &str) -> Vec<Dependency> {
+    let mut is_normal = true;
     let mut found = Vec::new();
     let mut inside = false;
     for (index, line) in text.lines().enumerate() {
@@ -116,20 +148,25 @@ fn dependencies(text: &str) -> Vec<(usize, String)> {
         if let Some(section) = line.strip_prefix('[') {
             let section = section.trim_end_matches(']');
             inside = section.ends_with("dependencies");
+            is_normal = !section.contains("-dependencies");
             if let Some((table, name)) = section.rsplit_once('.')
                 && table.ends_with("dependencies")
             {
-                found.push((index + 1, name.trim_matches('"').to_owned()));
+                found.push(Dependency { line: index + 1, name: name.trim_matches('"').to_owned(), is_normal });
                 inside = false;
             }
         } else if let Some((key, value)) = line.split_once('=') {
             // A renamed dependency has its real name in `package`, either inline or in its own table.
             if let Some((_, renamed)) = line.split_once("package") {
-                found.extend(renamed.split('"').nth(1).map(|name| (index + 1, name.to_owned())));
+                found.extend(renamed.split('"').nth(1).map(|name| Dependency {
+                    line: index + 1,
+                    name: name.to_owned(),
+                    is_normal,
+                }));
             }
             if inside && !value.is_empty() {
                 let name = key.split('.').next().unwrap_or_default().trim().trim_matches('"');
-                found.push((index + 1, name.to_owned()));
+                found.push(Dependency { line: index + 1, name: name.to_owned(), is_normal });
             }
         }
     }

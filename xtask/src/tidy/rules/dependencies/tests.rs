@@ -40,6 +40,6 @@ fn a_crate_without_the_workspace_lints_is_found() {
 #[test]
 fn the_laboratory_is_used_by_the_demo_only() {
     let text = "//! x\nuse systole_lab::Pair;\n";
-    let files = [("crates/systole/src/ctl/demo.rs", text), ("crates/systole/src/heart/mod.rs", text)];
-    assert_eq!(places(&check(&tree(&files))), ["crates/systole/src/heart/mod.rs:2"]);
+    let files = [("crates/systole/src/commands/demo.rs", text), ("crates/systole/src/commands/status/mod.rs", text)];
+    assert_eq!(places(&check(&tree(&files))), ["crates/systole/src/commands/status/mod.rs:2"]);
 }

@@ -20,7 +20,7 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
                 continue;
             }
             if !fenced {
-                let missing = links(line).into_iter().filter(|link| !leads_somewhere(tree, file, link));
+                let missing = links(line).into_iter().filter(|link| !link_resolves(tree, file, link));
                 findings.extend(missing.map(|link| {
                     finding(file, index, format!("broken link to {link}"), "correct the path or add the page")
                 }));
@@ -43,7 +43,7 @@ fn links(line: &str) -> Vec<&str> {
     line.split("](").skip(1).filter_map(|rest| rest.split(')').next()).collect()
 }
 
-fn leads_somewhere(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
+fn link_resolves(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
     let path = link.split('#').next().unwrap_or_default();
     if path.is_empty() || link.contains("://") || link.starts_with("mailto:") {
         return true;
@@ -65,16 +65,16 @@ fn leads_somewhere(tree: &SourceTree, file: &TextFile, link: &str) -> bool {
 
 /// Returns the first argument of the command `name` at the start of a code block line or code span.
 fn command<'a>(line: &'a str, fenced: bool, name: &str) -> Option<&'a str> {
-    let behind = if fenced {
+    let arguments = if fenced {
         line.trim_start().trim_start_matches("$ ").strip_prefix(name)
     } else {
         line.split('`').skip(1).step_by(2).find_map(|span| span.strip_prefix(name))
     };
-    behind?.split(|c: char| !c.is_alphanumeric() && c != '-').next().filter(|word| !word.is_empty())
+    arguments?.split(|c: char| !c.is_alphanumeric() && c != '-').next().filter(|word| !word.is_empty())
 }
 
 fn make_targets(tree: &SourceTree) -> Vec<&str> {
-    let makefile = tree.files.iter().find(|file| file.path == "Makefile");
+    let makefile = tree.file("Makefile");
     let lines = makefile.map(|file| file.text.lines()).into_iter().flatten();
     lines
         .filter(|line| !line.starts_with(['\t', '#', '.', ' ']))

@@ -20,12 +20,12 @@ fn in_file(tree: &SourceTree, file: &TextFile) -> Vec<TidyViolation> {
         |line, what, fix: &str| TidyViolation { path: file.path.clone(), line, what, why: WHY, fix: fix.into() };
     let mutants = match catalogue::read(&file.text) {
         Ok(mutants) => mutants,
-        Err((line, what)) => return vec![finding(line, what.to_string(), "see xtask/src/mutants/catalogue.rs")],
+        Err((line, what)) => return vec![finding(line, what.to_string(), "see xtask/src/mutants/catalogue/mod.rs")],
     };
     let stale = mutants.iter().filter_map(|mutant| {
-        let code = tree.files.iter().find(|other| other.path == mutant.file);
+        let code = tree.file(&mutant.file);
         let why = match code {
-            Some(code) => mutant.place(&code.text).err()?.to_string(),
+            Some(code) => mutant.locate(&code.text).err()?.to_string(),
             None => format!("there is no file {}", mutant.file),
         };
         Some(finding(

@@ -6,7 +6,7 @@ use crate::tidy::testing::{places, tree};
 const ENTRY: &str = "mutant: early\nbreaks: it is early\nfile: crates/core/src/a.rs\nat: if «a >= b» {\nnew: a > b\n";
 
 #[test]
-fn a_mutant_without_its_place_is_found() {
+fn mutant_that_matches_no_code_is_reported() {
     let good = "//! x\nfn f() { if a >= b { g() } }\n";
     let with = |code| tree(&[("xtask/mutants/x.mutants", ENTRY), ("crates/core/src/a.rs", code)]);
     assert!(check(&with(good)).is_empty());
@@ -15,7 +15,7 @@ fn a_mutant_without_its_place_is_found() {
 }
 
 #[test]
-fn an_entry_that_says_nothing_is_found() {
+fn malformed_entry_is_reported() {
     assert_eq!(
         places(&check(&tree(&[("xtask/mutants/x.mutants", "\nmutant early\n")]))),
         ["xtask/mutants/x.mutants:2"]

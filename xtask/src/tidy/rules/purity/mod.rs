@@ -1,4 +1,4 @@
-//! Rejects clocks, IO, randomness and hash ordering in core, wire and config. Tests are exempt.
+//! Rejects clocks, IO, randomness and hash ordering in types, guard, core, wire and config. Tests are exempt.
 
 #[cfg(test)]
 mod tests;
@@ -7,7 +7,8 @@ use crate::tidy::finding::TidyViolation;
 use crate::tidy::source::has_word;
 use crate::tidy::tree::{SourceTree, TextFile};
 
-const PURE: [&str; 3] = ["crates/core/src/", "crates/wire/src/", "crates/config/src/"];
+const PURE: [&str; 5] =
+    ["crates/types/src/", "crates/guard/src/", "crates/core/src/", "crates/wire/src/", "crates/config/src/"];
 const WHY_IO: &str = "decisions and parsers must give the same output for the same input, in tests and replays";
 const WHY_HASH: &str = "the order of a hash table differs from run to run, and two nodes must decide alike";
 
@@ -63,31 +64,32 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
         let mut reported = Vec::new();
         for (line, code) in source.shipped() {
             if let Some(what) = PATHS.iter().chain(&WORDS).find(|banned| has_word(code, banned)) {
-                findings.push(outside(file, line, what));
+                findings.push(io_violation(file, line, what));
                 reported.push(line);
             }
-            findings.extend(HASHES.iter().filter(|word| has_word(code, word)).map(|word| hash(file, line, word)));
+            findings
+                .extend(HASHES.iter().filter(|word| has_word(code, word)).map(|word| hash_violation(file, line, word)));
         }
         // Catch grouped imports, such as `use std::{fs, io}`.
         for (line, path) in source.uses.iter().filter(|(line, _)| !source.is_test(*line) && !reported.contains(line)) {
             let banned = PATHS.iter().find(|banned| path == *banned || path.starts_with(&format!("{banned}::")));
-            findings.extend(banned.map(|what| outside(file, *line, what)));
+            findings.extend(banned.map(|what| io_violation(file, *line, what)));
         }
     }
     findings
 }
 
-fn outside(file: &TextFile, line: usize, what: &str) -> TidyViolation {
+fn io_violation(file: &TextFile, line: usize, what: &str) -> TidyViolation {
     TidyViolation {
         path: file.path.clone(),
         line,
         what: format!("{what} in a crate that must not use clocks or IO"),
         why: WHY_IO,
-        fix: "take the value as an argument and let crates/systole fetch it".to_owned(),
+        fix: "take the value as an argument and let the caller fetch it".to_owned(),
     }
 }
 
-fn hash(file: &TextFile, line: usize, what: &str) -> TidyViolation {
+fn hash_violation(file: &TextFile, line: usize, what: &str) -> TidyViolation {
     TidyViolation {
         path: file.path.clone(),
         line,

@@ -8,7 +8,7 @@ fn found(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_way_outside_is_found_once() {
+fn each_impure_call_is_reported_once() {
     for code in [
         "use std::fs;",
         "use std::{fs, fmt};",

@@ -16,7 +16,7 @@ const WHY_PATH: &str = "it exists on one machine only";
 /// Returns the violations of this rule.
 pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
     // The strings are assembled, so that this file passes its own rule.
-    let notes = [["FIX", "ME"].concat(), ["XX", "X"].concat()];
+    let markers = [["FIX", "ME"].concat(), ["XX", "X"].concat()];
     let directories = ["work", "root"].map(|name| format!("/{name}/"));
     let mut findings = Vec::new();
     for file in &tree.files {
@@ -28,7 +28,7 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
             }
         }
         for (index, line) in file.text.lines().enumerate() {
-            for word in notes.iter().filter(|word| has_word(line, word)) {
+            for word in markers.iter().filter(|word| has_word(line, word)) {
                 findings.push(finding(
                     file,
                     index,
@@ -38,7 +38,7 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
                 ));
             }
             let starts_a_path = |directory: &&String| {
-                line.match_indices(directory.as_str()).any(|(at, _)| is_first_part(line, at, directory))
+                line.match_indices(directory.as_str()).any(|(at, _)| starts_absolute_path(line, at, directory))
             };
             for directory in directories.iter().filter(starts_a_path) {
                 findings.push(finding(file, index, directory, WHY_PATH, "use a path relative to the workspace"));
@@ -49,10 +49,11 @@ pub fn check(tree: &SourceTree) -> Vec<TidyViolation> {
 }
 
 /// Returns whether `directory` starts an absolute path at this offset, rather than continuing one.
-fn is_first_part(line: &str, at: usize, directory: &str) -> bool {
+fn starts_absolute_path(line: &str, at: usize, directory: &str) -> bool {
     let before = line.get(..at).and_then(|text| text.chars().last());
-    let goes_on = before.is_some_and(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/' | '}' | ')' | '$'));
-    is_whole_word(line, at, directory) && !goes_on
+    let continues_path =
+        before.is_some_and(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '.' | '/' | '}' | ')' | '$'));
+    is_whole_word(line, at, directory) && !continues_path
 }
 
 fn finding(file: &TextFile, index: usize, word: &str, why: &'static str, fix: &str) -> TidyViolation {
