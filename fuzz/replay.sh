@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the fuzz targets without libFuzzer, and gives each its kept inputs once. Fails if one panics or has no inputs.
+# Builds the fuzz targets without libFuzzer, and runs each on its saved corpus. Fails if one panics or has no inputs.
 set -eu
 cd "$(dirname "$0")"
 target_dir=${CARGO_TARGET_DIR:-$PWD/../target}/fuzz

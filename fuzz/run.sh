@@ -1,6 +1,6 @@
 #!/bin/sh
-# Builds the fuzz targets and runs each for a while (docs/develop/testing.md): run.sh SECONDS [TARGET..]; as many at once as JOBS
-# says, else as there are processors. Needs Rust and a C++ compiler only. Fails when one of them found something.
+# Builds the fuzz targets and runs each for a while (docs/develop/testing.md): run.sh SECONDS [TARGET..]; JOBS sets how many run in
+# parallel (default: one per processor). Needs Rust and a C++ compiler only. Fails if any target fails.
 set -eu
 cd "$(dirname "$0")"
 
@@ -11,12 +11,12 @@ shift
 target_dir=${CARGO_TARGET_DIR:-$PWD/../target}
 host=$(rustc --print host-tuple)
 
-# What `cargo fuzz` passes, without the sanitizers, which need an unstable compiler: no code that is tried here is unsafe.
+# The flags of `cargo fuzz`, without the sanitizers, which need an unstable compiler: the fuzzed code has no `unsafe`.
 passes="-Cpasses=sancov-module"
 for option in level=4 inline-8bit-counters pc-table trace-compares; do
     passes="$passes -Cllvm-args=-sanitizer-coverage-$option"
 done
-# With --target build scripts and macros stay as they are.
+# --target keeps cargo from instrumenting build scripts and procedural macros.
 RUSTFLAGS="--cfg fuzzing $passes" cargo build --quiet --locked --release --bins \
     --target "$host" --target-dir "$target_dir/fuzz"
 

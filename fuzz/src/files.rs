@@ -4,9 +4,9 @@
 #[path = "../../crates/config/tests/common/mod.rs"]
 mod common;
 
-use crate::render::render;
+use crate::diagnostics::render;
 use common::{GOOD_AUTHKEYS, GOOD_HA_CF, GOOD_HARESOURCES, nico, sources};
-use systole_config::{Configuration, Diagnostic, FileKind, Fixed, Reading, Severity, Sources, fix, read};
+use systole_config::{ConfigSources, Configuration, Diagnostic, FileKind, FixResult, ParseResult, Severity, fix, read};
 
 /// A marker secret that appears in no message text.
 const SECRET: &str = "S3CR3T";
@@ -25,42 +25,42 @@ pub fn haresources(data: &[u8]) {
 
 /// Fuzzes authkeys.
 pub fn authkeys(data: &[u8]) {
-    let (reading, fixed) = check(&sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), data));
-    assert!(!format!("{reading:?}{fixed:?}").contains(SECRET), "a secret is shown");
-    assert!(!reading.diagnostics.iter().any(|d| render(d).contains(SECRET)), "a secret is shown");
+    let (parsed, fixed) = check(&sources(GOOD_HA_CF.as_bytes(), GOOD_HARESOURCES.as_bytes(), data));
+    assert!(!format!("{parsed:?}{fixed:?}").contains(SECRET), "a secret is shown");
+    assert!(!parsed.diagnostics.iter().any(|d| render(d).contains(SECRET)), "a secret is shown");
 }
 
-fn check(files: &Sources) -> (Reading, Fixed) {
-    let reading = read(files, &nico());
-    let sound = reading.count(Severity::Error) == 0;
-    assert_eq!((reading.configuration.is_some(), reading.authkeys.is_some()), (sound, sound));
-    assert!(reading.diagnostics.len() <= FINDINGS_MAX, "{} findings", reading.diagnostics.len());
+fn check(files: &ConfigSources) -> (ParseResult, FixResult) {
+    let parsed = read(files, &nico());
+    let is_valid = parsed.count(Severity::Error) == 0;
+    assert_eq!((parsed.configuration.is_some(), parsed.authkeys.is_some()), (is_valid, is_valid));
+    assert!(parsed.diagnostics.len() <= FINDINGS_MAX, "{} findings", parsed.diagnostics.len());
     // Positions refer to the text after its encoding and line endings are normalised.
     let plain = files.plain();
-    reading.diagnostics.iter().for_each(|found| place(&plain, found));
-    if let Some(configuration) = &reading.configuration {
+    parsed.diagnostics.iter().for_each(|diagnostic| check_location(&plain, diagnostic));
+    if let Some(configuration) = &parsed.configuration {
         let json = serde_json::to_string(configuration).expect("a configuration is JSON");
         assert_eq!(serde_json::from_str::<Configuration>(&json).expect("the JSON round-trips"), *configuration);
     }
     let once = fix(files, &nico());
     let twice = fix(&once.sources, &nico());
     assert!(twice.files.is_empty() && twice.chmod.is_empty(), "fixing is not idempotent: {once:?} {twice:?}");
-    (reading, once)
+    (parsed, once)
 }
 
 /// Checks that a diagnostic renders safely and points inside its file.
-fn place(files: &Sources, found: &Diagnostic) {
-    let shown = render(found);
+fn check_location(files: &ConfigSources, diagnostic: &Diagnostic) {
+    let shown = render(diagnostic);
     assert!(!shown.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\t')), "{shown:?}");
-    let Some(place) = &found.place else { return };
-    let text = text(files, found.file);
-    assert!(text.get(place.span.clone()).is_some(), "{found:?}");
-    assert!((1..=text.split(|b| *b == b'\n').count()).contains(&place.line), "{found:?}");
-    assert!((1..=text.len() + 1).contains(&place.column), "{found:?}");
-    assert!(place.text.get(place.marked.clone()).is_some(), "{found:?}");
+    let Some(place) = &diagnostic.place else { return };
+    let text = text(files, diagnostic.file);
+    assert!(text.get(place.span.clone()).is_some(), "{diagnostic:?}");
+    assert!((1..=text.split(|b| *b == b'\n').count()).contains(&place.line), "{diagnostic:?}");
+    assert!((1..=text.len() + 1).contains(&place.column), "{diagnostic:?}");
+    assert!(place.text.get(place.marked.clone()).is_some(), "{diagnostic:?}");
 }
 
-fn text(files: &Sources, kind: FileKind) -> &[u8] {
+fn text(files: &ConfigSources, kind: FileKind) -> &[u8] {
     let file = match kind {
         FileKind::HaCf => &files.ha_cf,
         FileKind::Haresources => &files.haresources,

@@ -4,33 +4,33 @@
 use std::fmt::Write;
 use std::sync::LazyLock;
 use systole_wire::{
-    FieldError, Frame, Keys, Method, Proof, Reject, Verified, decode_datagram, decode_net, decode_text, encode_net,
-    encode_net_bare, encode_text, message,
+    AuthProof, DecodeError, DigestMethod, FieldError, Frame, KeyRing, Verified, decode_datagram, decode_net,
+    decode_text, encode_net, encode_net_bare, encode_text, message,
 };
 
 /// A crc key, which the fuzzer can forge.
-static CRC: LazyLock<Keys> = LazyLock::new(|| keys(Method::Crc, b""));
+static CRC: LazyLock<KeyRing> = LazyLock::new(|| keys(DigestMethod::Crc, b""));
 /// A secret key, which the fuzzer cannot forge.
-static SECRET: LazyLock<Keys> = LazyLock::new(|| keys(Method::Sha1, b"nobody knows this one"));
+static SECRET: LazyLock<KeyRing> = LazyLock::new(|| keys(DigestMethod::Sha1, b"nobody knows this one"));
 
-pub(crate) fn keys(method: Method, secret: &[u8]) -> Keys {
-    Keys::new(1, [(1, method, secret.to_vec())]).expect("one good key")
+pub(crate) fn keys(method: DigestMethod, secret: &[u8]) -> KeyRing {
+    KeyRing::new(1, [(1, method, secret.to_vec())]).expect("one good key")
 }
 
 /// Fuzzes one netstring datagram.
 pub fn netstring(data: &[u8]) {
-    as_it_came(data, decode_net);
+    check_unsigned(data, decode_net);
     let body = data.strip_prefix(b"###\n").unwrap_or(data);
     let end = body.windows(4).rposition(|four| four == b"%%%\n").unwrap_or(body.len());
     let mut signed = [b"###\n", &body[..end], b"%%%\n"].concat();
     let signature = signature(&signed);
     signed.extend_from_slice(format!("{}:{signature},", signature.len()).as_bytes());
-    with_right_digest(decode_net(&signed, &CRC), decode_datagram(&signed, &CRC));
+    check_signed(decode_net(&signed, &CRC), decode_datagram(&signed, &CRC));
 }
 
 /// Fuzzes one text frame.
 pub fn text(data: &[u8]) {
-    as_it_came(data, decode_text);
+    check_unsigned(data, decode_text);
     let body = data.strip_prefix(b">>>\n").unwrap_or(data);
     let body = body.strip_suffix(b"<<<\n").unwrap_or(body);
     let end = body.windows(5).rposition(|five| five == b"auth=").unwrap_or(body.len());
@@ -39,41 +39,41 @@ pub fn text(data: &[u8]) {
         lines.push(b'\n');
     }
     let signed = [b">>>\n", &lines[..], b"auth=", signature(&lines).as_bytes(), b"\n<<<\n"].concat();
-    with_right_digest(decode_text(&signed, &CRC), decode_datagram(&signed, &CRC));
+    check_signed(decode_text(&signed, &CRC), decode_datagram(&signed, &CRC));
 }
 
-fn as_it_came(data: &[u8], decode: fn(&[u8], &Keys) -> Result<Verified<Frame>, Reject>) {
+fn check_unsigned(data: &[u8], decode: fn(&[u8], &KeyRing) -> Result<Verified<Frame>, DecodeError>) {
     assert!(decode(data, &SECRET).is_err() && decode_datagram(data, &SECRET).is_err(), "passed without the key");
-    if let Ok(frame) = decode(data, &Keys::crc_only()) {
+    if let Ok(frame) = decode(data, &KeyRing::crc_only()) {
         check(frame);
     }
 }
 
-fn with_right_digest(decoded: Result<Verified<Frame>, Reject>, again: Result<Verified<Frame>, Reject>) {
+fn check_signed(decoded: Result<Verified<Frame>, DecodeError>, again: Result<Verified<Frame>, DecodeError>) {
     assert_eq!(decoded, again, "the datagram decoder must agree");
     match decoded {
         Ok(frame) => check(frame),
-        Err(reject) => assert!(
-            !reject.is_unauthenticated() || matches!(reject, Reject::TooLong),
-            "a valid digest was rejected: {reject}"
+        Err(error) => assert!(
+            !error.is_unauthenticated() || matches!(error, DecodeError::TooLong),
+            "a valid digest was rejected: {error}"
         ),
     }
 }
 
 /// Checks that a verified frame and its message both round-trip.
 fn check(frame: Verified<Frame>) {
-    forms(&frame);
+    assert_frame_round_trip(&frame);
     let proof = frame.proof();
     match message::decode(frame) {
-        Err(reject) => {
-            assert!(!reject.is_unauthenticated());
-            assert!(!reject.to_string().chars().any(char::is_control), "{reject:?}");
+        Err(error) => {
+            assert!(!error.is_unauthenticated());
+            assert!(!error.to_string().chars().any(char::is_control), "{error:?}");
         }
-        Ok(said) => says(said, proof),
+        Ok(decoded) => assert_message_round_trip(decoded, proof),
     }
 }
 
-fn forms(frame: &Verified<Frame>) {
+fn assert_frame_round_trip(frame: &Verified<Frame>) {
     let payload: Vec<_> = frame.get().payload().collect();
     for bytes in [encode_net(frame.get(), &SECRET), encode_net_bare(frame.get(), &SECRET)] {
         let again = decode_net(&bytes, &SECRET).expect("an encoded frame decodes");
@@ -83,9 +83,9 @@ fn forms(frame: &Verified<Frame>) {
     assert!(again.get().payload().eq(payload.iter().copied()));
 }
 
-fn says(said: Verified<(systole_types::Message, message::Stamp)>, proof: Proof) {
-    assert_eq!(said.proof(), proof);
-    let (message, stamp) = said.into_inner();
+fn assert_message_round_trip(decoded: Verified<(systole_types::Message, message::MessageStamp)>, proof: AuthProof) {
+    assert_eq!(decoded.proof(), proof);
+    let (message, stamp) = decoded.into_inner();
     let frame = match message::encode(&message, &stamp) {
         Ok(frame) => frame,
         // Re-encoded fields may be longer than the originals, even though unknown fields are dropped.

@@ -11,17 +11,11 @@ pub mod postgresql;
 pub mod sealed;
 pub mod serial;
 
-// The systole crate is not a library, so its modules are included by path.
-#[path = "../../crates/protocol/src/bridge.rs"]
-pub mod bridge;
-#[path = "../../crates/protocol/src/lib.rs"]
-pub mod protocol;
+// These two files are included by path, because their crates would add the whole daemon to every instrumented build.
 #[path = "../../crates/systoled/src/diagnostics.rs"]
-pub mod render;
-#[path = "../../crates/protocol/src/text.rs"]
-pub mod text;
-#[path = "../../crates/protocol/src/time.rs"]
-pub mod time;
+pub mod diagnostics;
+#[path = "../../crates/drivers/src/lines.rs"]
+pub mod framing;
 
 use std::fmt::{self, Write};
 use std::path::Path;
@@ -54,7 +48,7 @@ pub fn replay(path: &Path, attempt: fn(&[u8])) -> std::io::Result<()> {
 }
 
 /// Returns the length of a value's `Debug` output, as a proxy for its memory use.
-pub fn written_len(value: &impl fmt::Debug) -> usize {
+pub fn debug_len(value: &impl fmt::Debug) -> usize {
     struct Count(usize);
     impl Write for Count {
         fn write_str(&mut self, text: &str) -> fmt::Result {
@@ -69,15 +63,15 @@ pub fn written_len(value: &impl fmt::Debug) -> usize {
 }
 
 /// Splits bytes into pseudo-random chunks, to simulate short reads. The same seed gives the same chunks.
-pub fn pieces(mut bytes: &[u8], seed: u8) -> impl Iterator<Item = &[u8]> {
+pub fn chunks(mut bytes: &[u8], seed: u8) -> impl Iterator<Item = &[u8]> {
     let mut state = u64::from(seed) * 2 + 1;
     std::iter::from_fn(move || {
         state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f);
         // Usually a few bytes, occasionally hundreds.
-        let most = [1, 3, 17, 600][(state >> 40) as usize % 4];
-        let len = (1 + (state >> 50) as usize % most).min(bytes.len());
-        let (piece, rest) = bytes.split_at(len);
+        let limit = [1, 3, 17, 600][(state >> 40) as usize % 4];
+        let len = (1 + (state >> 50) as usize % limit).min(bytes.len());
+        let (chunk, rest) = bytes.split_at(len);
         bytes = rest;
-        (!piece.is_empty()).then_some(piece)
+        (!chunk.is_empty()).then_some(chunk)
     })
 }

@@ -1,15 +1,14 @@
 //! Fuzzes the JSON lines of the bridge and the control socket. Chunking must not affect the result, lines must respect
 //! the length limit, and values must round-trip.
 
-use crate::bridge::{LINE_MAX, ToHands, take_lines};
-use crate::protocol::lines as framing;
-use crate::protocol::{Question, REQUEST_MAX, Reply, Told, Wanted, understand};
-use crate::{core, pieces};
+use crate::{chunks, core, framing};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
+use systole_protocol::bridge::{LINE_MAX, ToHands, take_lines};
+use systole_protocol::{ControlReply, ControlRequest, ControlResponse, REQUEST_MAX, RequestKind, parse_request};
 use tokio::io::BufReader;
 
 /// Fuzzes both directions of the bridge. The first byte seeds the chunking.
@@ -18,7 +17,7 @@ pub fn bridge(data: &[u8]) {
     to_heart(bytes, *seed);
     for max in [LINE_MAX, 64] {
         for line in to_hands(bytes, *seed, max) {
-            comes_back::<ToHands>(&line);
+            assert_round_trip::<ToHands>(&line);
         }
     }
 }
@@ -28,8 +27,8 @@ fn to_heart(bytes: &[u8], seed: u8) {
     let at_once = take_lines(&mut whole);
     let mut rest = Vec::new();
     let mut one_by_one = Some(Vec::new());
-    for piece in pieces(bytes, seed) {
-        rest.extend_from_slice(piece);
+    for chunk in chunks(bytes, seed) {
+        rest.extend_from_slice(chunk);
         match (take_lines(&mut rest), &mut one_by_one) {
             (Some(lines), Some(all)) => all.extend(lines),
             _ => {
@@ -40,11 +39,11 @@ fn to_heart(bytes: &[u8], seed: u8) {
     }
     assert_eq!(at_once, one_by_one);
     assert!(at_once.is_none() || (whole == rest && !rest.contains(&b'\n')));
-    for said in at_once.into_iter().flatten() {
-        let mut line = serde_json::to_vec(&said).expect("it was JSON before");
+    for message in at_once.into_iter().flatten() {
+        let mut line = serde_json::to_vec(&message).expect("it was JSON before");
         assert!(!line.contains(&b'\n'));
         line.push(b'\n');
-        assert_eq!(take_lines(&mut line), Some(vec![said]));
+        assert_eq!(take_lines(&mut line), Some(vec![message]));
     }
 }
 
@@ -75,25 +74,25 @@ fn to_hands(bytes: &[u8], seed: u8, max: usize) -> Vec<Vec<u8>> {
 pub fn control(data: &[u8]) {
     let mut node = core::small_node();
     for line in to_hands(data, 255, REQUEST_MAX) {
-        comes_back::<Question>(&line);
-        comes_back::<Told>(&line);
-        let reply = match understand(&line).map(|question| question.wanted) {
+        assert_round_trip::<ControlRequest>(&line);
+        assert_round_trip::<ControlResponse>(&line);
+        let reply = match parse_request(&line).map(|request| request.wanted) {
             // The hands process answers these without the core.
-            Ok(Wanted::Compare(_) | Wanted::Explain(_) | Wanted::Want(_)) => continue,
-            Ok(Wanted::Ask(ask)) => match core::ask(&mut node, ask) {
-                Some(answer) => Reply { age_ms: 0, answer },
+            Ok(RequestKind::Compare(_) | RequestKind::Explain(_) | RequestKind::Want(_)) => continue,
+            Ok(RequestKind::Ask(request)) => match core::request(&mut node, request) {
+                Some(answer) => ControlReply { age_ms: 0, answer },
                 None => continue,
             },
             Err(reply) => reply,
         };
-        let told = Told::alone(reply.clone());
-        let told = serde_json::to_vec(&told).expect("an answer is JSON");
-        assert!(!told.contains(&b'\n') && told.len() <= 6 * (line.len() + LINE_MAX));
-        assert_eq!(serde_json::from_slice::<Told>(&told).expect("the JSON round-trips").reply, reply);
+        let response = ControlResponse::from_reply(reply.clone());
+        let response = serde_json::to_vec(&response).expect("an answer is JSON");
+        assert!(!response.contains(&b'\n') && response.len() <= 6 * (line.len() + LINE_MAX));
+        assert_eq!(serde_json::from_slice::<ControlResponse>(&response).expect("the JSON round-trips").reply, reply);
     }
 }
 
-fn comes_back<T: Serialize + DeserializeOwned + PartialEq + Debug>(line: &[u8]) {
+fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(line: &[u8]) {
     if let Ok(value) = serde_json::from_slice::<T>(line) {
         let again = serde_json::to_vec(&value).expect("it was JSON before");
         assert_eq!(serde_json::from_slice::<T>(&again).expect("the JSON round-trips"), value);

@@ -1,6 +1,6 @@
 //! Fuzzes the netlink event parser. It must terminate, and its output must be bounded by the input size.
 
-use crate::written_len;
+use crate::debug_len;
 use systole_sys::netlink::events;
 
 /// The maximum `Debug` length of an event without its strings. Each string byte adds at most ten characters.
@@ -11,5 +11,5 @@ pub fn netlink(data: &[u8]) {
     let found = events(data);
     // Each event needs a header of at least 16 bytes.
     assert!(found.len() <= data.len() / 16);
-    assert!(written_len(&found) <= found.len() * EVENT_MAX + 10 * data.len() + 10);
+    assert!(debug_len(&found) <= found.len() * EVENT_MAX + 10 * data.len() + 10);
 }

@@ -1,14 +1,17 @@
 //! Generates cluster configurations: two to four nodes, up to three groups, every failback mode, and fast or slow
 //! timing.
 
-use super::replicas::{record};
+use super::replicas::record;
 use arbitrary::{Result, Unstructured};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use systole_types::grant::{CopySettings};
-use systole_types::vote::{Agreed, Third, ThirdVoter};
-use systole_types::{Failback, Generation, GroupId, GroupSettings, Input, LinkName, Moment, NodeName, Output, Sequence, Timing, Uuid};
-use systole_core::{Cluster, Condition, Identity, Probing, Retries, Settings};
+use systole_core::{Cluster, NodeIdentity};
+use systole_types::grant::ReplicaSettings;
+use systole_types::vote::{QuorumRecord, QuorumSettings, ThirdVoter};
+use systole_types::{
+    ArpProbeMode, ClusterSettings, Failback, Generation, GroupCondition, GroupId, GroupSettings, Input, LinkName,
+    Moment, NodeName, Output, RetryLimit, Sequence, Timing, Uuid,
+};
 
 /// When the node starts, by its own clock.
 pub const START: Moment = Moment::from_ms(1_000_000);
@@ -57,17 +60,17 @@ pub fn node(bytes: &mut Unstructured<'_>) -> Result<(Cluster, u64)> {
         false => BTreeMap::new(),
     };
     let every = Duration::from_secs(2);
-    let folder = ThirdVoter::Folder { name: "dir:/nas".into(), look_every: every, challenge_every: every };
+    let store = ThirdVoter::Store { name: "dir:/nas".into(), look_every: every, challenge_every: every };
     let voter = match count {
-        2 => bytes.choose(&[None, None, Some(ThirdVoter::Machine(name(NAMES[2]))), Some(folder)])?.clone(),
+        2 => bytes.choose(&[None, None, Some(ThirdVoter::Daemon(name(NAMES[2]))), Some(store)])?.clone(),
         _ => (count == 3).then_some(ThirdVoter::Node),
     };
-    let third = voter.map(|voter| Third { voter, digest: 7, extended: true });
-    let agreed = Agreed { number: bytes.int_in_range(0..=4)?, ..Agreed::default() };
+    let third = voter.map(|voter| QuorumSettings { voter, digest: 7, extended: true });
+    let agreed = QuorumRecord { number: bytes.int_in_range(0..=4)?, ..QuorumRecord::default() };
     let fenced = if bytes.ratio(1, 4)? { nodes.clone() } else { Vec::new() };
     let rights = if bytes.ratio(1, 2)? { [(GroupId::of_key(KEYS[0]), record(bytes)?)].into() } else { BTreeMap::new() };
-    let settings = Settings { third, fenced, ..settings(nodes, times, failback, groups, pings) };
-    let identity = Identity { uuid: uuid(0), generation, chance: 0, known, unstopped, agreed, rights };
+    let settings = ClusterSettings { third, fenced, ..settings(nodes, times, failback, groups, pings) };
+    let identity = NodeIdentity { uuid: uuid(0), generation, sequence_seed: 0, known, unstopped, agreed, rights };
     Ok((Cluster::new(settings, identity, START), times[0]))
 }
 
@@ -75,10 +78,10 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
     let home = bytes.int_in_range(0..=nodes.len() - 1)?;
     let nodes: Vec<NodeName> = nodes.iter().cycle().skip(home).take(nodes.len()).cloned().collect();
     let interfaces = if bytes.ratio(1, 2)? { vec![LINKS[0].to_owned()] } else { Vec::new() };
-    let probe = *bytes.choose(&[Probing::On, Probing::Warn, Probing::Off])?;
+    let probe = *bytes.choose(&[ArpProbeMode::On, ArpProbeMode::Warn, ArpProbeMode::Off])?;
     let follows = bytes.ratio(1, 8)?;
-    let copy = CopySettings { id: GroupId::of_key(key), risk: bytes.ratio(1, 4)?, reports: bytes.arbitrary()? };
-    let copy = (nodes.len() == 2 && !follows && bytes.ratio(1, 3)?).then_some(copy);
+    let replica = ReplicaSettings { id: GroupId::of_key(key), risk: bytes.ratio(1, 4)?, reports: bytes.arbitrary()? };
+    let replica = (nodes.len() == 2 && !follows && bytes.ratio(1, 3)?).then_some(replica);
     Ok(GroupSettings {
         id: GroupId::of_key(key),
         key: key.to_owned(),
@@ -86,11 +89,11 @@ fn group(bytes: &mut Unstructured<'_>, key: &str, nodes: &[NodeName]) -> Result<
         nodes,
         interfaces,
         probe,
-        retries: Retries::default(),
-        once: false,
+        retries: RetryLimit::default(),
+        has_data: false,
         warm: false,
         follows,
-        copy,
+        replica,
     })
 }
 
@@ -100,9 +103,9 @@ fn settings(
     failback: Failback,
     groups: Vec<GroupSettings>,
     pings: usize,
-) -> Settings {
+) -> ClusterSettings {
     let [keepalive, warntime, deadtime, initdead] = times.map(Duration::from_millis);
-    Settings {
+    ClusterSettings {
         me: name(NAMES[0]),
         nodes,
         timing: Timing::new(keepalive, warntime, deadtime, initdead).expect("good times"),
@@ -131,19 +134,20 @@ pub fn running() -> Cluster {
         label: None,
         nodes: nodes.clone(),
         interfaces: Vec::new(),
-        probe: Probing::On,
-        retries: Retries::default(),
-        once: false,
+        probe: ArpProbeMode::On,
+        retries: RetryLimit::default(),
+        has_data: false,
         warm: false,
         follows: false,
-        copy: None,
+        replica: None,
     };
     let groups = vec![group(KEYS[0]), group(KEYS[1])];
     let settings = settings(nodes, [200, 500, 1_000, 5_000], Failback::On, groups, 1);
     let (known, unstopped, agreed, rights) = Default::default();
-    let identity = Identity { uuid: uuid(0), generation: Generation(1), chance: 0, known, unstopped, agreed, rights };
+    let identity =
+        NodeIdentity { uuid: uuid(0), generation: Generation(1), sequence_seed: 0, known, unstopped, agreed, rights };
     let mut node = Cluster::new(settings, identity, START);
-    node.handle(START, Input::HandsUp { found: ids.map(|id| (id, Condition::Stopped)).to_vec() });
+    node.handle(START, Input::HandsUp { found: ids.map(|id| (id, GroupCondition::Stopped)).to_vec() });
     while !matches!(node.poll(), Output::SleepUntil(_)) {}
     node
 }

@@ -1,93 +1,113 @@
 //! Generates core inputs from fuzz bytes. Names, generations, sequence numbers and claims are usually plausible, but
 //! not always.
 
-use super::{replicas};
 use super::clusters::{GENERATIONS, KEYS, LINKS, NAMES, PINGS, name, uuid};
-use super::invariants::{OutputChecker};
+use super::invariants::OutputChecker;
+use super::replicas;
 use arbitrary::{Result, Unstructured};
-use systole_types::message::{Hold};
-use systole_types::vote::{Agreed, Cause, Challenge, Motion, Newest, Response, Seat, Vote};
-use systole_types::{Beat, Claim, ClaimState, Fitness, Generation, GroupId, Input, JobId, LinkName, Message, NodeName, NodeState, Sequence, Uuid};
-use systole_core::{Ask, AskId, Body, Cluster, Condition, Echo, Hears, Lead, Made, Outcome, Reachability, Outsider, Pause, Place, Power, Protocol, HostProbe, Refusal, Reply, Seen, Waits, Which, Wire};
+use systole_core::Cluster;
+use systole_types::message::LegacyGroupSet;
+use systole_types::vote::{
+    ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, QuorumRecord, StoreChallenge, StoreHead, Vote,
+};
+use systole_types::{
+    AddressPlacement, ArpProbeResult, Beat, Claim, ClaimState, ClusterRequest, EntryOrigin, ExternalHost, Fitness,
+    Generation, GroupCondition, GroupId, GroupSelection, HostCheckResult, HostProbeChange, HostProbeProtocol, Input,
+    JobId, JobOutcome, LeaderState, LinkName, MaintenanceRecord, Message, MessageBody, NeighbourReport,
+    NeighbourResult, NetworkResponse, NodeName, NodeState, PeerAck, PowerSignal, RejectReason, RequestId, RestartWait,
+    Sequence, Uuid,
+};
 
 type Bytes<'a, 'b> = &'a mut Unstructured<'b>;
 
 /// Words that Heartbeat puts into `info`, and some that it does not.
 const INFOS: [&str; 8] = ["me", "other", "done", "shutdown", "standby", "req_our_resources", "", "\u{fc}\u{2028}"];
-const HOLDS: [Hold; 4] = [Hold::None, Hold::Local, Hold::Foreign, Hold::All];
+const HOLDS: [LegacyGroupSet; 4] =
+    [LegacyGroupSet::None, LegacyGroupSet::Local, LegacyGroupSet::Foreign, LegacyGroupSet::All];
 
 /// Generates the next input.
-pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -> Result<Input> {
+pub fn input(bytes: Bytes<'_, '_>, cluster: &Cluster, checker: &mut OutputChecker) -> Result<Input> {
     Ok(match bytes.int_in_range(0..=17)? {
-        16 | 17 => replicas::input(bytes, watch)?,
-        0..=7 => Input::Heard { link: link(bytes)?, message: message(bytes, cluster, watch)? },
+        16 | 17 => replicas::input(bytes, checker)?,
+        0..=7 => Input::Received { link: link(bytes)?, message: message(bytes, cluster, checker)? },
         8 => Input::LinkChanged { link: link(bytes)?, open: bytes.arbitrary()?, why: info(bytes)? },
         9 => Input::CarrierChanged { interface: link(bytes)?.0.as_ref().to_owned(), carrier: bytes.arbitrary()? },
         10 => Input::Pinged { node: name(bytes.choose(&PINGS)?) },
         11 => hands(bytes)?,
-        12 | 13 => job_done(bytes, watch)?,
+        12 | 13 => job_done(bytes, checker)?,
         14 => {
-            watch.next_ask += 1;
-            Input::Asked { id: AskId(watch.next_ask), ask: ask(bytes)? }
+            checker.next_request += 1;
+            Input::Requested { id: RequestId(checker.next_request), ask: request(bytes)? }
         }
-        _ if bytes.ratio(1, 4)? => Input::Lapsed,
+        _ if bytes.ratio(1, 4)? => Input::AddressesExpired,
         _ if bytes.ratio(1, 4)? => Input::Refused {
             link: link(bytes)?,
             node: name(bytes.choose(&NAMES)?),
-            why: *bytes.choose(&[Refusal::Key, Refusal::Version])?,
+            why: *bytes.choose(&[RejectReason::Key, RejectReason::Version])?,
             placed: bytes.arbitrary()?,
         },
         _ if bytes.ratio(1, 6)? => Input::Unreachable { link: link(bytes)? },
-        _ if bytes.ratio(1, 3)? => outside(bytes)?,
-        _ if bytes.ratio(1, 3)? => Input::Reply(Reply::Probed { group: group(bytes)?, wire: wire(bytes)? }),
+        _ if bytes.ratio(1, 3)? => external_signal(bytes)?,
+        _ if bytes.ratio(1, 3)? => {
+            Input::Reply(NetworkResponse::Probed { group: group(bytes)?, wire: arp_result(bytes)? })
+        }
         _ if bytes.ratio(1, 6)? => {
             let interfaces = vec![(link(bytes)?.0.as_ref().to_owned(), bytes.arbitrary()?)];
             let lacks = if bytes.ratio(1, 2)? { Some(info(bytes)?) } else { None };
-            Input::Placed { group: group(bytes)?, place: Place { interfaces, lacks } }
+            Input::Placed { group: group(bytes)?, place: AddressPlacement { interfaces, lacks } }
         }
         _ if bytes.ratio(1, 6)? => {
-            let lead = *bytes.choose(&[Lead::Here, Lead::NotHere, Lead::Unclear])?;
-            Input::Followed { group: group(bytes)?, lead, said: info(bytes)? }
+            let lead = *bytes.choose(&[LeaderState::Here, LeaderState::NotHere, LeaderState::Unclear])?;
+            Input::LeaderChecked { group: group(bytes)?, lead, said: info(bytes)? }
         }
         _ => Input::Stalled { for_ms: *bytes.choose(&[0, 1, 100, 250, 2_000, 60_000, u64::MAX])? },
     })
 }
 
 /// Generates an input from a link's power signal, a probe or the witness store.
-fn outside(bytes: Bytes<'_, '_>) -> Result<Input> {
+fn external_signal(bytes: Bytes<'_, '_>) -> Result<Input> {
     Ok(match bytes.int_in_range(0..=5)? {
         5 => Input::RuleWritten {
-            agreed: Agreed { number: bytes.int_in_range(0..=8)?, folder: None, spares: seat(bytes)? },
+            agreed: QuorumRecord { number: bytes.int_in_range(0..=8)?, store: None, spares: node_index(bytes)? },
         },
         4 => {
-            let found = (newest(bytes)?, *bytes.choose(&[Made::AsAsked, Made::Against, Made::Otherwise])?);
-            Input::Reply(Reply::Folder { answer: if bytes.ratio(7, 8)? { Ok(found) } else { Err(info(bytes)?) } })
+            let found = (
+                store_head(bytes)?,
+                *bytes.choose(&[EntryOrigin::AsAsked, EntryOrigin::Against, EntryOrigin::Otherwise])?,
+            );
+            Input::Reply(NetworkResponse::Store {
+                answer: if bytes.ratio(7, 8)? { Ok(found) } else { Err(info(bytes)?) },
+            })
         }
-        3 => Input::Reply(Reply::HostProbe {
+        3 => Input::Reply(NetworkResponse::HostProbe {
             node: Some(node(bytes)?.1),
-            echo: *bytes.choose(&[Echo::Missing, Echo::Answers(Protocol::Icmp)])?,
+            echo: *bytes.choose(&[HostProbeChange::Missing, HostProbeChange::Answers(HostProbeProtocol::Icmp)])?,
         }),
-        0 => Input::Power { link: link(bytes)?, power: *bytes.choose(&[Power::On, Power::Lost, Power::Unreported])? },
+        0 => Input::Power {
+            link: link(bytes)?,
+            power: *bytes.choose(&[PowerSignal::On, PowerSignal::Lost, PowerSignal::Unreported])?,
+        },
         1 => {
-            let none = HostProbe::None { witnessed: bytes.arbitrary()? };
-            Input::Reply(Reply::Examined {
+            let none = HostCheckResult::None { witnessed: bytes.arbitrary()? };
+            Input::Reply(NetworkResponse::HostChecked {
                 node: node(bytes)?.1,
-                host_probe: *bytes.choose(&[none, HostProbe::Beats, HostProbe::Unknown])?,
+                result: *bytes.choose(&[none, HostCheckResult::Beats, HostCheckResult::Unknown])?,
             })
         }
         _ => {
-            let host = |id| Ok(Outsider { id, address: info(bytes)?, router: id == 1, answers: bytes.arbitrary()? });
+            let host =
+                |id| Ok(ExternalHost { id, address: info(bytes)?, router: id == 1, answers: bytes.arbitrary()? });
             let hosts = (1..4).map(host).collect::<Result<_>>()?;
-            Input::Reply(Reply::Outside { interface: LINKS[0].to_owned(), hosts })
+            Input::Reply(NetworkResponse::Outside { interface: LINKS[0].to_owned(), hosts })
         }
     })
 }
 
-fn wire(bytes: Bytes<'_, '_>) -> Result<Wire> {
+fn arp_result(bytes: Bytes<'_, '_>) -> Result<ArpProbeResult> {
     Ok(match bytes.int_in_range(0..=3)? {
-        0 | 1 => Wire::Silent,
-        2 => Wire::Answered { address: "192.0.2.1".into(), by: info(bytes)?, serves: bytes.arbitrary()? },
-        _ => Wire::Useless { why: info(bytes)? },
+        0 | 1 => ArpProbeResult::Silent,
+        2 => ArpProbeResult::Answered { address: "192.0.2.1".into(), by: info(bytes)?, serves: bytes.arbitrary()? },
+        _ => ArpProbeResult::Useless { why: info(bytes)? },
     })
 }
 
@@ -95,8 +115,9 @@ fn hands(bytes: Bytes<'_, '_>) -> Result<Input> {
     if bytes.ratio(1, 4)? {
         return Ok(Input::HandsDown);
     }
-    let lasts = Condition::Lasts { for_s: 5 };
-    let conditions = [Condition::Stopped, Condition::Stopped, Condition::Partial, Condition::Running, lasts];
+    let lasts = GroupCondition::Lasts { for_s: 5 };
+    let conditions =
+        [GroupCondition::Stopped, GroupCondition::Stopped, GroupCondition::Partial, GroupCondition::Running, lasts];
     let mut found = Vec::new();
     for key in KEYS {
         if bytes.ratio(7, 8)? {
@@ -106,47 +127,58 @@ fn hands(bytes: Bytes<'_, '_>) -> Result<Input> {
     Ok(Input::HandsUp { found })
 }
 
-fn job_done(bytes: Bytes<'_, '_>, watch: &OutputChecker) -> Result<Input> {
-    let known: Vec<(JobId, GroupId)> = watch.jobs.iter().map(|(group, job)| (job.id, *group)).collect();
+fn job_done(bytes: Bytes<'_, '_>, checker: &OutputChecker) -> Result<Input> {
+    let known: Vec<(JobId, GroupId)> = checker.jobs.iter().map(|(group, job)| (job.id, *group)).collect();
     let (id, group) = match known.is_empty() || bytes.ratio(1, 8)? {
         true => (JobId(bytes.int_in_range(0..=9)?), group(bytes)?),
         false => *bytes.choose(&known)?,
     };
     let outcome = match bytes.int_in_range(0..=7)? {
-        0..=3 => Outcome::Done,
-        4 => Outcome::Failed { why: info(bytes)? },
-        5 => Outcome::Stuck { why: info(bytes)? },
-        6 => Outcome::Cancelled,
-        _ => Outcome::Found(*bytes.choose(&[Condition::Stopped, Condition::Partial, Condition::Running])?),
+        0..=3 => JobOutcome::Done,
+        4 => JobOutcome::Failed { why: info(bytes)? },
+        5 => JobOutcome::Stuck { why: info(bytes)? },
+        6 => JobOutcome::Cancelled,
+        _ => JobOutcome::Found(*bytes.choose(&[
+            GroupCondition::Stopped,
+            GroupCondition::Partial,
+            GroupCondition::Running,
+        ])?),
     };
     Ok(Input::JobDone { id, group, outcome })
 }
 
-fn ask(bytes: Bytes<'_, '_>) -> Result<Ask> {
-    let which = *bytes.choose(&[Which::All, Which::Local, Which::Foreign, Which::Failback])?;
+fn request(bytes: Bytes<'_, '_>) -> Result<ClusterRequest> {
+    let which = *bytes.choose(&[
+        GroupSelection::All,
+        GroupSelection::Local,
+        GroupSelection::Foreign,
+        GroupSelection::Failback,
+    ])?;
     let key = || KEYS.iter().chain(&["web"]).map(|key| (*key).to_owned()).collect::<Vec<_>>();
     Ok(match bytes.int_in_range(0..=11)? {
-        10 => Ask::AcceptLoss,
-        11 => Ask::Outdate { group: bytes.choose(&key())?.clone() },
-        8 => Ask::Maintain {
+        10 => ClusterRequest::AcceptLoss,
+        11 => ClusterRequest::Outdate { group: bytes.choose(&key())?.clone() },
+        8 => ClusterRequest::Maintain {
             groups: if bytes.ratio(1, 2)? { Vec::new() } else { vec![bytes.choose(&key())?.clone()] },
             for_ms: *bytes.choose(&[None, Some(0), Some(5000), Some(u64::MAX)])?,
             why: info(bytes)?,
         },
-        9 => Ask::EndMaintenance,
-        7 => Ask::Restart { within_ms: *bytes.choose(&[None, Some(0), Some(5000), Some(u64::MAX)])? },
-        0 | 1 => Ask::Standby { which },
-        2 => Ask::Takeover { which },
-        3 => Ask::TakeoverNow,
-        4 => Ask::Move { group: bytes.choose(&key())?.clone(), node: node(bytes)?.1 },
-        5 => Ask::Cleanup { group: if bytes.ratio(1, 2)? { None } else { Some(bytes.choose(&key())?.clone()) } },
+        9 => ClusterRequest::EndMaintenance,
+        7 => ClusterRequest::Restart { within_ms: *bytes.choose(&[None, Some(0), Some(5000), Some(u64::MAX)])? },
+        0 | 1 => ClusterRequest::Standby { which },
+        2 => ClusterRequest::Takeover { which },
+        3 => ClusterRequest::TakeoverNow,
+        4 => ClusterRequest::Move { group: bytes.choose(&key())?.clone(), node: node(bytes)?.1 },
+        5 => ClusterRequest::Cleanup {
+            group: if bytes.ratio(1, 2)? { None } else { Some(bytes.choose(&key())?.clone()) },
+        },
         // Keep shutdowns rare, because little happens after one.
-        _ if bytes.ratio(1, 3)? => Ask::Shutdown,
-        _ => Ask::Status,
+        _ if bytes.ratio(1, 3)? => ClusterRequest::Shutdown,
+        _ => ClusterRequest::Status,
     })
 }
 
-fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -> Result<Message> {
+fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, checker: &mut OutputChecker) -> Result<Message> {
     let (index, from) = node(bytes)?;
     let uuid = match bytes.int_in_range(0..=7)? {
         0..=5 => Some(uuid(index)),
@@ -155,14 +187,15 @@ fn message(bytes: Bytes<'_, '_>, cluster: &Cluster, watch: &mut OutputChecker) -
     };
     let to = if bytes.ratio(3, 4)? { None } else { Some(node(bytes)?.1) };
     let body = body(bytes, cluster)?;
-    let numbered = !matches!(body, Body::Ack { .. } | Body::Rexmit { .. } | Body::RexmitRefused { .. });
+    let numbered =
+        !matches!(body, MessageBody::Ack { .. } | MessageBody::Rexmit { .. } | MessageBody::RexmitRefused { .. });
     let generation = match bytes.int_in_range(0..=7)? {
         0..=4 => Some(Generation(GENERATIONS[2] + index as u64)),
         5 => Some(Generation(GENERATIONS[2] + 10 + bytes.int_in_range(0..=2)?)),
         6 => Some(Generation(*bytes.choose(&GENERATIONS)?)),
         _ => None,
     };
-    let sequence = if numbered { number(bytes, &mut watch.heard[index])? } else { None };
+    let sequence = if numbered { number(bytes, &mut checker.last_sequences[index])? } else { None };
     Ok(Message { from, uuid, to, to_uuid: None, generation, sequence: sequence.map(Sequence), body })
 }
 
@@ -187,55 +220,55 @@ fn number(bytes: Bytes<'_, '_>, last: &mut u64) -> Result<Option<u64>> {
     }))
 }
 
-fn body(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Body> {
+fn body(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<MessageBody> {
     let hold = *bytes.choose(&HOLDS)?;
     Ok(match bytes.int_in_range(0..=23)? {
         0..=8 => status(bytes, cluster)?,
-        9 | 10 => Body::Ack { sequence: said(bytes, cluster)? },
-        11 => Body::Rexmit { first: said(bytes, cluster)?, last: said(bytes, cluster)? },
-        12 => Body::RexmitRefused { first: Sequence(bytes.int_in_range(0..=40)?), info: info(bytes)? },
-        13 => Body::ReqNodes,
-        14 => Body::RepNodes { nodes: vec![node(bytes)?.1], deleted: Vec::new() },
-        15 => Body::Starting,
-        16 | 17 => Body::Resource {
+        9 | 10 => MessageBody::Ack { sequence: own_sequence(bytes, cluster)? },
+        11 => MessageBody::Rexmit { first: own_sequence(bytes, cluster)?, last: own_sequence(bytes, cluster)? },
+        12 => MessageBody::RexmitRefused { first: Sequence(bytes.int_in_range(0..=40)?), info: info(bytes)? },
+        13 => MessageBody::ReqNodes,
+        14 => MessageBody::RepNodes { nodes: vec![node(bytes)?.1], deleted: Vec::new() },
+        15 => MessageBody::Starting,
+        16 | 17 => MessageBody::Resource {
             hold,
             full: bytes.arbitrary()?,
             stable: bytes.arbitrary()?,
             info: if bytes.ratio(1, 2)? { Some(info(bytes)?) } else { None },
         },
-        18 => Body::AskResources { hold, info: info(bytes)? },
-        19 => Body::Takeover { hold },
-        20 => Body::ShutDone,
+        18 => MessageBody::AskResources { hold, info: info(bytes)? },
+        19 => MessageBody::Takeover { hold },
+        20 => MessageBody::ShutDone,
         21 => legacy(bytes)?,
         22 => ipfail(bytes)?,
-        _ => Body::Other { kind: "hello".to_owned() },
+        _ => MessageBody::Other { kind: "hello".to_owned() },
     })
 }
 
-fn legacy(bytes: Bytes<'_, '_>) -> Result<Body> {
+fn legacy(bytes: Bytes<'_, '_>) -> Result<MessageBody> {
     let key = (*bytes.choose(&KEYS)?).to_owned();
     Ok(match bytes.int_in_range(0..=2)? {
-        0 => Body::IpRequest { key },
-        1 => Body::IpRequestReply { key, we_own: bytes.arbitrary()?, ok: bytes.arbitrary()? },
-        _ => Body::Stonith { node: name(bytes.choose(&NAMES)?).into(), result: "OK".to_owned() },
+        0 => MessageBody::IpRequest { key },
+        1 => MessageBody::IpRequestReply { key, we_own: bytes.arbitrary()?, ok: bytes.arbitrary()? },
+        _ => MessageBody::Stonith { node: name(bytes.choose(&NAMES)?).into(), result: "OK".to_owned() },
     })
 }
 
-fn ipfail(bytes: Bytes<'_, '_>) -> Result<Body> {
+fn ipfail(bytes: Bytes<'_, '_>) -> Result<MessageBody> {
     let client = if bytes.ratio(7, 8)? { "ipfail".to_owned() } else { info(bytes)? };
     Ok(match bytes.int_in_range(0..=4)? {
-        0 => Body::QueryClient { client, asker: info(bytes)? },
-        1 => Body::RespondClient { client, asker: info(bytes)?, online: bytes.arbitrary()? },
-        2 => Body::PingCount { count: *bytes.choose(&[0, 1, 2, u64::MAX])? },
-        3 => Body::YouAreDead,
-        _ => Body::AbortGiveup,
+        0 => MessageBody::QueryClient { client, asker: info(bytes)? },
+        1 => MessageBody::RespondClient { client, asker: info(bytes)?, online: bytes.arbitrary()? },
+        2 => MessageBody::PingCount { count: *bytes.choose(&[0, 1, 2, u64::MAX])? },
+        3 => MessageBody::YouAreDead,
+        _ => MessageBody::AbortGiveup,
     })
 }
 
-fn status(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Body> {
+fn status(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<MessageBody> {
     use NodeState::{Active, Dead, Init, Ping, Up};
     let beat = if bytes.ratio(3, 4)? { Some(std::sync::Arc::new(beat(bytes, cluster)?)) } else { None };
-    Ok(Body::Status {
+    Ok(MessageBody::Status {
         state: *bytes.choose(&[Active, Up, Init, Dead, Ping])?,
         deadtime_ms: *bytes.choose(&[Some(1_000), None, Some(0), Some(u64::MAX)])?,
         flow_control: bytes.arbitrary()?,
@@ -244,16 +277,16 @@ fn status(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Body> {
 }
 
 fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
-    let mut hears = Vec::new();
+    let mut acks = Vec::new();
     if bytes.ratio(7, 8)? {
         let generation = match bytes.ratio(7, 8)? {
             true => cluster.generation(),
             false => Generation(*bytes.choose(&GENERATIONS)?),
         };
-        hears.push(Hears { node: name(NAMES[0]), generation, sequence: said(bytes, cluster)? });
+        acks.push(PeerAck { node: name(NAMES[0]), generation, sequence: own_sequence(bytes, cluster)? });
     }
     if bytes.ratio(1, 4)? {
-        hears.push(Hears { node: name(NAMES[2]), generation: Generation(GENERATIONS[2]), sequence: Sequence(7) });
+        acks.push(PeerAck { node: name(NAMES[2]), generation: Generation(GENERATIONS[2]), sequence: Sequence(7) });
     }
     let mut claims = Vec::new();
     for key in KEYS {
@@ -267,20 +300,20 @@ fn beat(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Beat> {
         stalled_ms: *bytes.choose(&[0, 0, 0, 3_000, u32::MAX])?,
         leaving: bytes.ratio(1, 8)?,
         back_within_ms: *bytes.choose(&[None, None, None, Some(0), Some(5000), Some(u32::MAX)])?,
-        waits: if bytes.ratio(3, 4)? { vec![] } else { vec![Waits { node: name(NAMES[0]), for_ms: 30_000 }] },
+        waits: if bytes.ratio(3, 4)? { vec![] } else { vec![RestartWait { node: name(NAMES[0]), for_ms: 30_000 }] },
         pings: *bytes.choose(&[None, None, Some(0), Some(1), Some(2), Some(u16::MAX)])?,
-        reachability: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
-        maintenance: if bytes.ratio(7, 8)? { None } else { Some(pause(bytes)?) },
+        neighbours: if bytes.ratio(3, 4)? { None } else { Some(neighbour_report(bytes)?) },
+        maintenance: if bytes.ratio(7, 8)? { None } else { Some(maintenance_record(bytes)?) },
         vote: if bytes.ratio(1, 4)? { None } else { Some(vote(bytes)?) },
-        copies: replicas::words(bytes)?,
+        copies: replicas::announcements(bytes)?,
         replicas: replicas::reports(bytes)?,
-        hears,
+        acks,
         claims,
     })
 }
 
 fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
-    let cause = *bytes.choose(&[Cause::Sign, Cause::Silence, Cause::Taken])?;
+    let cause = *bytes.choose(&[ExclusionCause::Sign, ExclusionCause::Silence, ExclusionCause::Taken])?;
     let vote = Vote {
         third: if bytes.ratio(7, 8)? { 7 } else { 0 },
         number: *bytes.choose(&[0, 1, 2, 2, 2, 3, 4, (1 << 60) - 1, u64::MAX])?,
@@ -288,11 +321,11 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         asks: bytes.arbitrary()?,
         misses: bytes.arbitrary()?,
         missed: bytes.arbitrary()?,
-        motion: seat(bytes)?.map(|against| Motion { against, cause }),
-        out: seat(bytes)?,
-        spares: seat(bytes)?,
-        backs_ms: *bytes.choose(&[0, 280, u32::MAX])?,
-        folder: if bytes.arbitrary()? { Some(newest(bytes)?) } else { None },
+        exclusion_request: node_index(bytes)?.map(|against| ExclusionRequest { against, cause }),
+        excluded: node_index(bytes)?,
+        spares: node_index(bytes)?,
+        withdrawal_ms: *bytes.choose(&[0, 280, u32::MAX])?,
+        store: if bytes.arbitrary()? { Some(store_head(bytes)?) } else { None },
         ..Vote::default()
     };
     // As in the frame format, the extension flags use the bits of unused voters.
@@ -301,27 +334,27 @@ fn vote(bytes: Bytes<'_, '_>) -> Result<Vote> {
         extended: has(0x80),
         isolated: has(0x40),
         disk_failed: has(0x20),
-        challenge: has(0x10).then_some(Challenge { number: vote.number, value: vote.backs_ms }),
-        response: has(0x08).then_some(Response { value: vote.backs_ms, passed: vote.reaches }),
+        challenge: has(0x10).then_some(StoreChallenge { number: vote.number, value: vote.withdrawal_ms }),
+        response: has(0x08).then_some(ChallengeResponse { value: vote.withdrawal_ms, passed: vote.reaches }),
         ..vote
     })
 }
 
-fn seat(bytes: Bytes<'_, '_>) -> Result<Option<Seat>> {
-    Ok(bytes.choose(&[None, None, None, Some(0), Some(1), Some(2), Some(u8::MAX)])?.map(Seat))
+fn node_index(bytes: Bytes<'_, '_>) -> Result<Option<NodeIndex>> {
+    Ok(bytes.choose(&[None, None, None, Some(0), Some(1), Some(2), Some(u8::MAX)])?.map(NodeIndex))
 }
 
-fn newest(bytes: Bytes<'_, '_>) -> Result<Newest> {
-    Ok(Newest { mark: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
+fn store_head(bytes: Bytes<'_, '_>) -> Result<StoreHead> {
+    Ok(StoreHead { identity: bytes.int_in_range(1..=2)?, number: *bytes.choose(&[0, 1, 2, u64::MAX])? })
 }
 
-fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<Reachability> {
-    let seen = (1..4).map(|id| Ok(Seen { id, answers: bytes.arbitrary()? })).collect::<Result<_>>()?;
-    Ok(Reachability { misses: bytes.arbitrary()?, seen })
+fn neighbour_report(bytes: Bytes<'_, '_>) -> Result<NeighbourReport> {
+    let seen = (1..4).map(|id| Ok(NeighbourResult { id, answers: bytes.arbitrary()? })).collect::<Result<_>>()?;
+    Ok(NeighbourReport { misses: bytes.arbitrary()?, seen })
 }
 
-fn pause(bytes: Bytes<'_, '_>) -> Result<Pause> {
-    Ok(Pause {
+fn maintenance_record(bytes: Bytes<'_, '_>) -> Result<MaintenanceRecord> {
+    Ok(MaintenanceRecord {
         number: *bytes.choose(&[0, 1, 64, 129, u64::MAX])?,
         left_ms: *bytes.choose(&[0, 5000, 3_600_000, u32::MAX])?,
         echo_ms: *bytes.choose(&[0, 5000, u32::MAX])?,
@@ -343,7 +376,7 @@ fn claim(bytes: Bytes<'_, '_>, key: &str) -> Result<Claim> {
 }
 
 /// Generates a sequence number at or near this node's latest.
-fn said(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Sequence> {
+fn own_sequence(bytes: Bytes<'_, '_>, cluster: &Cluster) -> Result<Sequence> {
     let newest = cluster.newest_beat().0;
     Ok(Sequence(match bytes.int_in_range(0..=7)? {
         0..=3 => newest,

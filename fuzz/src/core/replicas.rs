@@ -1,35 +1,43 @@
 //! Generates replica and fencing inputs from fuzz bytes.
 
 use super::clusters::{KEYS, NAMES, name};
-use super::invariants::{OutputChecker};
+use super::invariants::OutputChecker;
 use arbitrary::{Result, Unstructured};
+use systole_types::grant::{
+    GrantAnnouncement, GrantArbiter, GrantRecord, GrantRequest, GrantTerm, ReplicaObservation, SyncState, WriteGrant,
+};
 use systole_types::replication::{DataState, DetailKind, LogPosition, ReplicaDetail, ReplicaFacts, ReplicaReport};
-use systole_types::grant::{Arbiter, Asking, CopyWord, Fit, Line, Record, Right, Sight};
-use systole_types::vote::{Seat};
-use systole_types::{GroupId, Input};
-use systole_core::{Reply};
+use systole_types::vote::NodeIndex;
+use systole_types::{GroupId, Input, NetworkResponse};
 
-fn line(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<Line> {
-    let arbiter = *bytes.choose(&[Arbiter::Nobody, Arbiter::Witness(1), Arbiter::Fence, Arbiter::Silence])?;
-    let right = *bytes.choose(&[Right::Both(arbiter), Right::Of(Seat(0)), Right::Of(Seat(1))])?;
-    Ok(Line { number: *bytes.choose(numbers)?, right })
+fn term(bytes: &mut Unstructured<'_>, numbers: &[u64]) -> Result<GrantTerm> {
+    let arbiter =
+        *bytes.choose(&[GrantArbiter::Nobody, GrantArbiter::Witness(1), GrantArbiter::Fence, GrantArbiter::Silence])?;
+    let grant =
+        *bytes.choose(&[WriteGrant::Both(arbiter), WriteGrant::Of(NodeIndex(0)), WriteGrant::Of(NodeIndex(1))])?;
+    Ok(GrantTerm { number: *bytes.choose(numbers)?, grant })
 }
 
 /// Generates a persisted write grant record.
-pub fn record(bytes: &mut Unstructured<'_>) -> Result<Record> {
-    let asks = *bytes.choose(&[Asking::Nobody, Asking::AsTaker, Asking::AsWriter, Asking::Arbiter])?;
-    Ok(Record { line: line(bytes, &[0, 1, 2, 3, Line::NUMBER_MAX - 1])?, asks, aside: bytes.arbitrary()? })
+pub fn record(bytes: &mut Unstructured<'_>) -> Result<GrantRecord> {
+    let asks = *bytes.choose(&[
+        GrantRequest::Nobody,
+        GrantRequest::AsStandby,
+        GrantRequest::AsPrimary,
+        GrantRequest::Arbiter,
+    ])?;
+    Ok(GrantRecord { term: term(bytes, &[0, 1, 2, 3, GrantTerm::NUMBER_MAX - 1])?, asks, aside: bytes.arbitrary()? })
 }
 
 /// Generates the write grant entries of a heartbeat.
-pub fn words(bytes: &mut Unstructured<'_>) -> Result<Vec<CopyWord>> {
+pub fn announcements(bytes: &mut Unstructured<'_>) -> Result<Vec<GrantAnnouncement>> {
     let count = bytes.int_in_range(0..=KEYS.len())?;
-    let word = |key: &&str| {
-        let line = line(bytes, &[0, 1, 2, 3, 4, Line::NUMBER_MAX - 1, u64::MAX])?;
+    let announcement = |key: &&str| {
+        let term = term(bytes, &[0, 1, 2, 3, 4, GrantTerm::NUMBER_MAX - 1, u64::MAX])?;
         let asks = record(bytes)?.asks;
-        Ok(CopyWord { copy: GroupId::of_key(key), line, asks, complete: bytes.arbitrary()? })
+        Ok(GrantAnnouncement { replica: GroupId::of_key(key), term, asks, in_sync: bytes.arbitrary()? })
     };
-    KEYS.iter().take(count).map(word).collect()
+    KEYS.iter().take(count).map(announcement).collect()
 }
 
 fn facts(bytes: &mut Unstructured<'_>) -> Result<ReplicaFacts> {
@@ -56,20 +64,23 @@ pub fn reports(bytes: &mut Unstructured<'_>) -> Result<Vec<ReplicaReport>> {
 }
 
 /// Generates a replica or fencing report from the hands process.
-pub fn input(bytes: &mut Unstructured<'_>, watch: &OutputChecker) -> Result<Input> {
+pub fn input(bytes: &mut Unstructured<'_>, checker: &OutputChecker) -> Result<Input> {
     let group = GroupId::of_key(bytes.choose(&KEYS)?);
     Ok(match bytes.int_in_range(0..=5)? {
-        0 => Input::Reply(Reply::Right { copy: group, line: Some((1, line(bytes, &[1, 2, 3, 4, u64::MAX])?)) }),
+        0 => {
+            Input::Reply(NetworkResponse::Grant { copy: group, line: Some((1, term(bytes, &[1, 2, 3, 4, u64::MAX])?)) })
+        }
         1 => {
             let off = if bytes.arbitrary()? { Ok(()) } else { Err("dark".to_owned()) };
-            Input::Reply(Reply::Fenced { node: name(NAMES[1]), off })
+            Input::Reply(NetworkResponse::Fenced { node: name(NAMES[1]), off })
         }
         2 => {
-            let fit =
-                bytes.choose(&[Ok(Fit::Complete), Ok(Fit::Behind(0)), Ok(Fit::Unknown), Err(String::new())])?.clone();
-            Input::Sighted {
+            let fit = bytes
+                .choose(&[Ok(SyncState::InSync), Ok(SyncState::Behind(0)), Ok(SyncState::Unknown), Err(String::new())])?
+                .clone();
+            Input::ReplicaObserved {
                 group,
-                sight: Sight {
+                sight: ReplicaObservation {
                     serial: bytes.int_in_range(0..=4)?,
                     writes: bytes.arbitrary()?,
                     fit,
@@ -77,6 +88,6 @@ pub fn input(bytes: &mut Unstructured<'_>, watch: &OutputChecker) -> Result<Inpu
                 },
             }
         }
-        _ => Input::RightsWritten { records: watch.records.clone() },
+        _ => Input::GrantsWritten { records: checker.records.clone() },
     })
 }
