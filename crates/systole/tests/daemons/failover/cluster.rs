@@ -167,7 +167,7 @@ fn a_machine_on_which_nothing_can_be_started_any_more_gives_way() {
     pair.up();
     let from = Instant::now();
     let disk = |pair: &TestPair, how: &str| {
-        let done = pair.alpha.node.sh(&format!("mount -o remount,bind,{how} /opt/systole/bin/systole")).unwrap();
+        let done = pair.alpha.node.sh(&format!("mount -o remount,bind,{how} /opt/systole/bin/systoled")).unwrap();
         assert_eq!(done.code(), Some(0), "{}", done.err);
     };
     disk(&pair, "noexec");

@@ -22,9 +22,10 @@ fn install(member: &TestNode, program: &str) {
     // The file of a running daemon is not written to.
     let _ = std::fs::remove_file(&kept);
     std::fs::copy(program, &kept).unwrap();
-    let place = "/opt/systole/bin/systole";
-    let done = member.node.sh(&format!("umount {place} 2>/dev/null; ln -sf /var/systole {place}")).unwrap();
-    assert_eq!(done.code(), Some(0), "{done:?}");
+    for place in ["/opt/systole/bin/systole", "/opt/systole/bin/systoled"] {
+        let done = member.node.sh(&format!("umount {place} 2>/dev/null; ln -sf /var/systole {place}")).unwrap();
+        assert_eq!(done.code(), Some(0), "{done:?}");
+    }
 }
 
 fn released() -> Vec<String> {
