@@ -21,7 +21,7 @@ cd "$(dirname "$0")"
 list=$DESTDIR$PREFIX/share/systole/installed
 
 hook() { [ -n "$DESTDIR" ] || SYSTOLE_PREFIX=$PREFIX sh "$@"; }
-take_away() { # reads paths; those in a directory sort before it
+remove_paths() { # reads paths; those in a directory sort before it
     LC_ALL=C sort -r | while read -r path; do
         case $path in
         */) rmdir "$DESTDIR$path" 2>/dev/null || true ;;
@@ -33,7 +33,7 @@ take_away() { # reads paths; those in a directory sort before it
 if [ "$*" = uninstall ]; then
     [ -e "$list" ] || refuse "Systole is not installed in $DESTDIR$PREFIX"
     hook hooks/prerm remove
-    { cat "$list"; echo "$PREFIX/share/systole/installed"; echo "$PREFIX/share/systole/"; } | take_away
+    { cat "$list"; echo "$PREFIX/share/systole/installed"; echo "$PREFIX/share/systole/"; } | remove_paths
     hook hooks/postrm remove
     echo "install: Systole is removed; the configuration in /etc/ha.d and the state in /var/lib/heartbeat were kept"
     exit
@@ -50,8 +50,8 @@ place() {
     *) echo "$PREFIX/${1#usr/}" ;;
     esac
 }
-make_above() { # PATH
-    [ -d "$DESTDIR${1%/*}/" ] || { make_above "${1%/*}"; mkdir "$DESTDIR${1%/*}"; echo "${1%/*}/" >>"$list"; }
+make_parents() { # PATH
+    [ -d "$DESTDIR${1%/*}/" ] || { make_parents "${1%/*}"; mkdir "$DESTDIR${1%/*}"; echo "${1%/*}/" >>"$list"; }
 }
 
 [ -e usr/bin/systole ] || refuse "cannot find usr/bin/systole beside this script; in the source tree, use: make install"
@@ -73,10 +73,10 @@ paths=
 for file in $(find usr etc ! -type d); do
     path=$(place "$file")
     [ -n "$path" ] || continue
-    make_above "$path"
+    make_parents "$path"
     paths="$paths$path
 "
-    # Noted first, so that an installation that fails half-way can be uninstalled.
+    # Record the path first, so that an installation that fails half-way can be uninstalled.
     echo "$path" >>"$list"
     # Replace files by renaming, because a running program must not be overwritten.
     new=$DESTDIR$path.new
@@ -88,7 +88,7 @@ for file in $(find usr etc ! -type d); do
     mv -f "$new" "$DESTDIR$path"
 done
 # Remove the files that only the previous version had.
-grep -v '/$' "$list" | grep -vxF "${paths%?}" | take_away
+grep -v '/$' "$list" | grep -vxF "${paths%?}" | remove_paths
 hook hooks/postinst configure ${before:+upgrade}
 directories=$(grep '/$' "$list" || true)
 echo "$paths$directories" | grep . >"$list"

@@ -8,7 +8,7 @@ cd "$(dirname "$0")/.."
 wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 place=$(realpath -m "${CARGO_TARGET_DIR:-target}")/debian-rust
 if [ ! -e "$place/unpacked" ]; then
-    # A source that fails matters only if Rust is then missing.
+    # An unreachable apt source matters only if Rust is then missing.
     fetch_lists "$place" || true
     ask() { LC_ALL=C "$@" -c "$place/apt/conf"; }
     version=$(ask apt-cache policy cargo-web | sed -n 's/^ *Candidate: \([0-9]\)/\1/p')
@@ -16,7 +16,7 @@ if [ ! -e "$place/unpacked" ]; then
         echo "debian-rust: Rust $wanted or newer is needed, but the package cargo-web is ${version:-not available}" >&2
         exit 69
     fi
-    # All of Rust, even where it is installed: cargo looks for the source of the standard library beside the compiler.
+    # Unpack all of Rust, even if it is installed: cargo looks for the source of the standard library beside the compiler.
     # That source and lld are for static.sh.
     rust="cargo-web rustc-web libstd-rust-web-dev libstd-rust-web-$(echo "$version" | cut -d . -f 1,2) rust-web-src"
     missing=$(ask apt-get --simulate install --no-install-recommends cargo-web lld | sed -n 's/^Inst \([^ ]*\).*/\1/p')

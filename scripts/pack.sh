@@ -1,6 +1,6 @@
 #!/bin/sh
 # Packs a built program in each format named, with the tools of the distributions: debhelper, rpmbuild, tar.
-# It takes what `cargo xtask manual` and licences.sh wrote.
+# Run `cargo xtask manual` and licences.sh first.
 set -eu
 [ $# -ge 5 ] || { echo "usage: $0 PROGRAM VERSION ARCHITECTURE DIRECTORY deb|rpm|tar..." >&2; exit 2; }
 program=$(realpath "$1") version=$2 architecture=$3 out=$(realpath -m "$4")
@@ -13,7 +13,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
 
-# As `uname -m` says it.
+# The architecture as `uname -m` spells it.
 machine=$(echo "$architecture" | sed 's/amd64/x86_64/; s/arm64/aarch64/; s/armhf/armv7l/')
 bundle=systole-$version-$machine
 scripts/bundle.sh "$program" "$work/$bundle"

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Makes a directory of packages a source for apt, dnf and zypper, and writes their checksums. With KEY, GnuPG signs all of it.
-# No file names an address, so any web server can serve the directory at any path.
+# No file contains a URL, so any web server can serve the directory at any path.
 set -eu
 [ $# -eq 1 ] || { echo "usage: [KEY=you@example.org] $0 DIRECTORY" >&2; exit 2; }
 cd "$1"
@@ -8,12 +8,12 @@ umask 022
 rm -rf Packages Release InRelease repodata SHA256SUMS SHA256SUMS.asc systole.asc
 
 if [ -n "${KEY:-}" ]; then
-    # GnuPG asks for the passphrase there.
+    # Tell GnuPG on which terminal to ask for the passphrase.
     if [ -t 0 ]; then GPG_TTY=$(tty) && export GPG_TTY; fi
     # A name can match several keys, and only the one that signs may be published as trusted.
     key=$(gpg --with-colons --list-secret-keys -- "$KEY" | awk -F : '$1 == "sec" { signs = $12 ~ /S/ } $1 == "fpr" && signs { print $10; signs = 0 }')
     [ "$(echo "$key" | wc -w)" -eq 1 ] || { echo "repository: KEY=$KEY must name exactly one key that can sign; see: gpg -K" >&2; exit 1; }
-    # First, because it changes the packages.
+    # Sign the RPMs before indexing them, because signing changes the files.
     rpmsign --resign --define "__gpg $(command -v gpg)" --define "_gpg_name $key" --digest-algo sha256 ./*.rpm >/dev/null
 fi
 

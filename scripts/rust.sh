@@ -5,7 +5,7 @@ set -eu
 
 wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$(dirname "$0")/../Cargo.toml")
 # Prints the crates being compiled. Without a terminal cargo has no progress bar, and is silent during a long compilation.
-tell() {
+report_progress() {
     # Close the caller's standard output, or a reader of cargo's output would wait for this loop too.
     exec 3>&2 >/dev/null 2>&1
     while sleep 3; do
@@ -30,7 +30,7 @@ for directory in $PATH ${HOME:+"$HOME/.cargo/bin"} /usr/bin; do
     version=$("$directory/rustc" --version 2>/dev/null | cut -d ' ' -f 2)
     if printf '%s\n%s\n' "$wanted" "${version:-0}" | sort -V -C; then
         unset IFS
-        if [ ! -t 2 ]; then tell & fi
+        if [ ! -t 2 ]; then report_progress & fi
         # First in the path: cargo looks for rustc there.
         PATH=$directory:$PATH exec "$directory/cargo" "$@"
     fi

@@ -1,13 +1,13 @@
-# Sourced by test.sh, in namespaces of its own: the guests alpha and beta, their cables, and the witness.
-# Below $work lie NODE.console (kernel, daemon and handler), NODE.confirmed (the writer's records) and witness.log.
-# Not here: what is done to them (stories.sh, chaos.sh).
+# shellcheck shell=bash disable=SC2034,SC2154 # variables are shared with test.sh and the other files that it sources
+# Sourced by test.sh. Creates and controls the guests alpha and beta, their links, and the witness.
+# The logs in $work are NODE.console (kernel, daemon and handler), NODE.confirmed (the writer's records) and witness.log.
 
 declare -A number=([alpha]=1 [beta]=2) other=([alpha]=beta [beta]=alpha) card=([lan]=0 [replication]=1) pid
-# A KVM without the processor's help (PVM) opens, and boots only kernels that were built for it.
-accelerators=(-accel tcg,tb-size=256)
+# Check for hardware virtualisation: /dev/kvm may exist without it (PVM), and then cannot boot Debian's kernel.
+accelerators=(-accel 'tcg,tb-size=256')
 if grep -qwE 'vmx|svm' /proc/cpuinfo; then accelerators=(-accel kvm "${accelerators[@]}"); fi
 
-# Times are wide: an emulator on a busy machine stands still for seconds.
+# The timeouts are long, because an emulator on a busy machine can stall for seconds.
 write_files() { # DIRECTORY
     mkdir -p "$1/ha.d/resource.d" "$1/drbd.d"
     printf '%s\n' 'node alpha beta' 'keepalive 1' "deadtime ${DRBD_DEADTIME:-20}" 'initdead 120' 'auto_failback off' \
@@ -32,6 +32,7 @@ make_disks() { # PROGRAM
     local root=$work/root node
     cp -a "$built/root" "$root"
     strip -o "$root/usr/bin/systole" "$1"
+    strip -o "$root/usr/bin/systoled" "${1%/*}/systoled"
     cp "$here"/guest/{boot.sh,handler} "$root"
     write_files "$root/etc"
     (umask 077 && "$1" keygen >"$root/etc/ha.d/authkeys")
@@ -68,7 +69,7 @@ on() { # NODE LINE
     local answer
     answer=$(printf '(%s\n) </dev/null 2>&1; printf "\\nstatus %%s" $?; exit\n' "$2" |
         timeout "${patience:-300}" socat -t "${patience:-300}" - "TCP:10.0.2.${number[$1]}:23,shut-none,connect-timeout=5" 2>/dev/null)
-    [[ $answer =~ $'\n'status\ ([0-9]+)$ ]] || return 255
+    [[ $answer =~ $'\n'"status "([0-9]+)$ ]] || return 255
     printf %s "${answer%$'\n'status *}"
     return "${BASH_REMATCH[1]}"
 }
@@ -80,7 +81,7 @@ end() { # NAME
     pid[$1]=
 }
 
-# What the guest has written is in this machine's cache and stays, as on a disk with a battery; its own cache is lost.
+# The guest's page cache is lost. Writes that reached its virtual disk survive, as with a battery-backed controller.
 power_cut() { end "$1"; }
 
 power_on() { # NODE
@@ -108,7 +109,7 @@ stand_still() { kill -STOP "${pid[$1]}"; }
 wake() { kill -CONT "${pid[$1]}"; }
 
 pull_serial() { end serial; }
-# It ends with either guest, so it is plugged again after each power_on.
+# The serial link closes when either guest stops, so reconnect it after each power_on.
 plug_serial() {
     end serial
     (cd "$work" && exec socat UNIX:alpha.serial,retry=60 UNIX:beta.serial,retry=60 2>/dev/null) &

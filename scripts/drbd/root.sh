@@ -1,16 +1,17 @@
 #!/bin/sh
-# Makes what the guests of test.sh boot from, in DIRECTORY: `vmlinuz`, `initrd` and the tree `root`, of Debian's packages, unpacked
-# and not installed. No systemd: under an emulator it would take most of the time. Not here: Systole and its files (guests.sh).
+# Builds the guests' `vmlinuz`, `initrd` and root file system in DIRECTORY, by unpacking Debian packages. The guests have no systemd,
+# which is too slow under an emulator. guests.sh adds Systole and its configuration.
 set -eu
 [ $# -eq 1 ] || { echo "usage: $0 DIRECTORY" >&2; exit 2; }
 here=$(cd "$(dirname "$0")" && pwd) out=$1
+# shellcheck source=scripts/apt.sh
 . "$here/../apt.sh"
 made_by=$(cat "$0" "$here/guest/initrd" | cksum)
 [ "$(cat "$out/made-by" 2>/dev/null)" != "$made_by" ] || exit 0
 rm -f "$out/made-by"
 root=$out/root
 
-# This machine's release, so that a program which was built here runs there.
+# Use the host's Debian release, so that programs built on the host run in the guests.
 fetch_lists "$root" "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" amd64
 kernel=$(apt-cache -c "$root/apt/conf" depends linux-image-amd64 | sed -n 's/.*Depends: \(linux-image-.*\)/\1/p')
 packages=$(apt-get -c "$root/apt/conf" --simulate --no-install-recommends install \

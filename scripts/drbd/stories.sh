@@ -64,7 +64,7 @@ only_the_serial_line() {
     bring_back "$standby"
 }
 
-# DRBD takes seconds to miss the other node, and by then the witness is gone too.
+# DRBD takes seconds to detect the loss of its peer, and by then the witness is gone too.
 no_right() {
     local before
     cut_off "$standby"
@@ -77,7 +77,7 @@ no_right() {
     bring_back "$standby"
 }
 
-# The old writer is frozen with its file system mounted, and has to get out of that without a reboot.
+# The old primary has its I/O suspended with the file system mounted, and must recover without a reboot.
 writer_cut_off() {
     local before
     cut_off "$writer"

@@ -2,7 +2,7 @@
 # shellcheck source-path=SCRIPTDIR
 # Tests real DRBD under real daemons, in two QEMU guests with Debian's kernel. Runs the named scenarios, or all, then random
 # faults for CHAOS_MINUTES from CHAOS_SEED. SYSTOLE_PROGRAM must be an optimised build, or the emulator is too slow.
-# Needs root. The logs stay in target/drbd/run.
+# systoled must be beside it. Needs root. The logs stay in target/drbd/run.
 # See root.sh and guests.sh for the guests, watching.sh for the checks, and stories.sh and chaos.sh for the faults.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)

@@ -63,7 +63,7 @@ boot() { # NODE...
     plug_serial
 }
 
-# A line that a power cut has torn lacks its full stop, or has the next one glued to it.
+# Ignore lines truncated by a power cut: they lack the full stop, or run into the next line.
 confirmed() { cat "$work"/*.confirmed | grep -aE '^[0-9]+ (alpha|beta) [0-9a-f]{8} \.$' | sort -u; }
 
 # Sets $total, $missing and $twice. Reads the file from the disk, bypassing the writer's cache.

@@ -83,7 +83,7 @@ inside systole restart | grep 'running again' || fail "systole restart did not s
 [ "$(heart)" != "$node" ] || fail "the old program still runs"
 if ! comes serves || was_deleted; then fail "the upgrade lost the service address"; fi
 
-# The old commands go through the service manager, which would otherwise undo them.
+# Heartbeat's commands must act through the service manager, which would otherwise undo them.
 inside heartbeat -k || fail "heartbeat -k failed"
 emulated || comes was_deleted || fail "stopped, the node keeps the service address"
 if typed 'rc-service systoled status || systemctl is-active systoled'; then fail "after heartbeat -k the service is still started"; fi

@@ -1,6 +1,6 @@
 #!/bin/sh
 # `make test-release`: tries the packages of target/dist on each machine named (ROOT:TOOL:ARCHITECTURE), or on all. Needs root.
-# BEFORE names the directory of the release before; without it, today's programs are packed under a lower version.
+# BEFORE names the directory of the previous release; without it, the current programs are packed under a lower version.
 set -eu
 cd "$(dirname "$0")/../.."
 . scripts/apt.sh

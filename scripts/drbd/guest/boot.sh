@@ -9,7 +9,7 @@ mount -t tmpfs run /run
 ln -s /proc/self/fd /dev/fd
 hostname "$node"
 ip link set lo up
-# eth0 has the clients, the beats and the witness, eth1 has DRBD, and by eth2 the test types its commands.
+# eth0 carries clients, heartbeats and the witness, eth1 carries DRBD, and eth2 the test's commands.
 for card in 0 1 2; do
     ip address add "10.0.$card.$number/24" dev "eth$card"
     ip link set "eth$card" up
@@ -19,7 +19,7 @@ nc -ll -p 23 -e /bin/sh &
 echo "boot: $node is up"
 while :; do
     if [ -e /etc/ha.d/enabled ]; then
-        systole daemon &
+        systoled &
         echo $! >/run/daemon
         wait $!
         rm /run/daemon

@@ -1,9 +1,9 @@
 #!/bin/sh
-# A systemd of its own for one test: private mounts, processes, network, host name and control groups, on an overlay
-# of the root whose upper half is memory. It ends, and everything with it, when the process of this script ends.
-# Arguments: a directory; the name of a new control group. In the directory: root, laid over the root; and bind, with a
-# line "PATH SOURCE" for each file or directory of this machine to be seen at another path.
-# THROWAWAY_ROOT names another root than this machine's, and THROWAWAY_INIT another first process.
+# Boots a private systemd for one test, in new namespaces and on an in-memory overlay of the host's root. Everything in it ends with
+# this script's process.
+# Arguments: a directory, and the name of a new control group. DIRECTORY/root holds files to add to the overlay. DIRECTORY/bind has
+# a line "PATH SOURCE" for each bind mount from the host.
+# THROWAWAY_ROOT selects another root file system, and THROWAWAY_INIT another first process.
 set -eu
 if [ "${3:-}" != inside ]; then
     top=$(findmnt -n -t cgroup2 -o TARGET | head -n 1)
