@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 const LISTENS: &str = "0A";
 
 /// Returns whether the address is in use. A loopback address stands for the wildcard address. This tries to bind,
-/// because listing the sockets takes 10 ms, which is too slow during a failover.
+/// because listing the sockets can take 10 ms, which is too slow during a failover.
 pub fn is_taken(at: SocketAddr) -> bool {
     let place = match at.ip() {
         ip if !ip.is_loopback() => at,
@@ -33,6 +33,15 @@ pub fn is_taken(at: SocketAddr) -> bool {
 
 /// Every listening socket, with its inode.
 pub fn listeners() -> impl Iterator<Item = (SocketAddr, String)> {
+    let listeners: Vec<_> = match systole_sys::netlink::tcp_listeners() {
+        Ok(listeners) => listeners.into_iter().map(|(at, inode)| (at, inode.to_string())).collect(),
+        Err(_) => listeners_in_proc().collect(),
+    };
+    listeners.into_iter()
+}
+
+/// The fallback for kernels without `tcp_diag`. It is slow, because the kernel scans its whole table of connections.
+fn listeners_in_proc() -> impl Iterator<Item = (SocketAddr, String)> {
     let files = ["/proc/thread-self/net/tcp", "/proc/thread-self/net/tcp6"];
     let lines = |file: &str| std::fs::File::open(file).map(|file| BufReader::new(file).lines()).into_iter().flatten();
     files.into_iter().flat_map(move |file| lines(file).map_while(Result::ok).skip(1).map_while(|line| listener(&line)))
@@ -104,4 +113,27 @@ fn listener(line: &str) -> Option<(SocketAddr, String)> {
         }
     };
     Some((SocketAddr::new(ip, u16::from_str_radix(port, 16).ok()?), words.nth(5)?.to_owned()))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use std::net::{TcpListener, TcpStream};
+    use systole_drivers::testing::{in_private_network, ip};
+
+    #[test]
+    fn netlink_and_proc_list_the_same_listeners_and_no_connections() {
+        in_private_network(|| async {
+            ip("link set lo up");
+            let _servers =
+                ["127.0.0.1:80", "[::]:443", "[::ffff:127.0.0.2]:8080"].map(|at| TcpListener::bind(at).unwrap());
+            let _client = TcpStream::connect("127.0.0.1:80").unwrap();
+            let found: BTreeSet<_> = listeners().collect();
+            let addresses: Vec<_> = found.iter().map(|(at, _)| at.to_string()).collect();
+            assert_eq!(addresses, ["127.0.0.1:80", "127.0.0.2:8080", "[::]:443"]);
+            assert_eq!(found, listeners_in_proc().collect());
+        });
+    }
 }

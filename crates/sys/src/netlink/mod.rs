@@ -5,6 +5,7 @@
 mod address;
 mod encode;
 mod link;
+mod listeners;
 mod neighbour;
 mod next_hop;
 mod renewals;
@@ -16,6 +17,7 @@ mod watch;
 
 pub use address::{AddOutcome, AssignedAddress, FOREVER, InterfaceAddress, RemoveOutcome};
 pub use link::Interface;
+pub use listeners::tcp_listeners;
 pub use next_hop::NextHop;
 pub use source_route::SourceRoute;
 pub use tables::NftTables;
