@@ -70,6 +70,11 @@ impl HeartbeatSender {
         self.history.clear();
     }
 
+    /// Sends all further regular heartbeats earlier by this time.
+    pub(crate) fn advance_schedule(&mut self, by: Duration) {
+        self.next_beat = Moment::default() + self.next_beat.since(Moment::default() + by);
+    }
+
     /// Requests an immediate heartbeat.
     pub(crate) fn send_now(&mut self) {
         self.send_pending = true;

@@ -8,6 +8,7 @@ mod crash_goodbye;
 mod duplicates;
 mod hang;
 mod observing;
+mod phase;
 mod receive;
 mod rekeying;
 mod relaying;
@@ -63,6 +64,7 @@ pub struct Heart {
     media: LinkSet,
     /// Decides whether a received frame wakes this process or waits for the next timer.
     batching: batching::ReceiveBatching,
+    phase: phase::PhaseAligner,
     pings: Pinger,
     witness: Option<WitnessChannel>,
     hands: HandsProcess,
@@ -138,6 +140,7 @@ impl Heart {
             core,
             media: LinkSet::new(&configuration, fallback.clone(), bell.clone()),
             batching: batching::ReceiveBatching::new(configuration.core.timing.keepalive()),
+            phase: phase::PhaseAligner::new(&configuration.core.timing),
             pings: Pinger::new(&configuration.pings, &fallback),
             witness: WitnessEndpoint::of(&configuration).map(|place| WitnessChannel::to(place, fallback)),
             session,
@@ -201,7 +204,13 @@ impl Heart {
                     return ExitCode::FAILURE;
                 }
             };
+            let previous_beat = self.core.newest_beat();
             self.turn(&ready);
+            if matches!(ready[..], [EventSource::Unwatched, EventSource::Timer, ..])
+                && let Some(by) = self.phase.woke(self.core.newest_beat() != previous_beat)
+            {
+                self.feed(Input::AdvanceHeartbeats { by });
+            }
         }
     }
 

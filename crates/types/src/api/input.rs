@@ -74,6 +74,8 @@ pub enum Input {
     /// The service addresses expired during a stall, so a peer may have taken over. Follows `Stalled`.
     #[serde(rename = "Lapsed")]
     AddressesExpired,
+    /// Moves the schedule of regular heartbeats earlier, to save wake-ups. Peers see one shorter interval.
+    AdvanceHeartbeats { by: std::time::Duration },
     /// The time of the last `SleepUntil` has come. Extra ticks are harmless.
     Tick,
     /// The result of a probe or request to another host. Serialised under the name of the inner variant.
