@@ -77,6 +77,8 @@ const BEGIN_MAX: usize = 8 << 20;
 
 /// Runs the hands process. Standard input is the socket to the heart process.
 pub fn main() -> ExitCode {
+    // The process was started as /proc/self/exe, so `top` would show it as "exe".
+    let _ = rustix::thread::set_name(c"systole-hands");
     // Drop the inherited protection from the OOM killer, so that services do not inherit it too.
     let _ = systole_sys::realtime::oom_score_adj(0);
     let ended = bridge_from_stdin().context("cannot connect to the heart process").and_then(|bridge| {

@@ -33,11 +33,17 @@ impl StateFileWriter {
     ) -> StateFileWriter {
         let (writer, texts) = channel();
         let (end, ended) = channel();
+        let reports = notes.clone();
         let work = move || {
             write(&store, (file, lost), &texts, &notes);
             drop(end);
         };
         let spawned = std::thread::Builder::new().name(file.into()).stack_size(128 * 1024).spawn(work);
+        if let Err(error) = &spawned {
+            let text =
+                format!("{lost}: cannot start a thread: {error}. Raise the limit on tasks, then run: systole restart");
+            let _ = reports.send(TaskReport::Found(Finding::new(FindingKind::StateFile.of(file), text)));
+        }
         StateFileWriter { writer: spawned.is_ok().then_some(writer), ended: Some(ended) }
     }
 
@@ -48,7 +54,7 @@ impl StateFileWriter {
 
     /// Queues new content, and sends `then` once it is on disk.
     pub fn save_then(&self, text: impl FnOnce() -> String + Send + 'static, then: Option<TaskReport>) {
-        // If the thread could not be started, only persistence is lost.
+        // A thread that could not be started has been reported as a finding.
         let _ = self.writer.as_ref().map(|writer| writer.send(Box::new(|| (text(), then))));
     }
 
