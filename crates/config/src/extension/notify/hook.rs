@@ -39,7 +39,7 @@ impl WebhookFormat {
 }
 
 /// A webhook. Its path and query are secret, because anyone who knows them can post messages.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     pub format: WebhookFormat,
     /// Scheme, user, host and port.
@@ -47,6 +47,13 @@ pub struct Webhook {
     pub path: String,
     /// The `name=value` pairs of the query string, as written.
     pub query: Vec<String>,
+}
+
+/// Omits the secret parts.
+impl fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Webhook({:?}, {self})", self.format)
+    }
 }
 
 impl Webhook {
