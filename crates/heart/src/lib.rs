@@ -126,6 +126,7 @@ fn begin(start: HeartOptions) -> anyhow::Result<event_loop::Heart> {
 /// Applies the real-time settings and returns the failures. The node also runs without them, with less precise timing.
 fn become_realtime(configuration: &Configuration) -> Vec<RealtimeError> {
     let mut steps: Vec<Result<(), RealtimeError>> = vec![realtime::undumpable(), realtime::oom_score_adj(-900)];
+    realtime::release_startup_code();
     if configuration.realtime.enabled {
         steps.push(realtime::timer_slack_1ns());
         steps.push(realtime::lock_memory());

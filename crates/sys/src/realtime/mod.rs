@@ -61,6 +61,32 @@ pub fn lock_memory() -> Result<(), RealtimeError> {
         .map_err(|e| RealtimeError::Memory(e.into()))
 }
 
+/// Unmaps the pages of the executable's code, so that [`lock_memory`] does not pin the code that only ran at start-up.
+/// The kernel maps a page again when it is next used. A failure only costs memory, and is ignored.
+// scripts/link-order.sh finds this function by its name.
+#[inline(never)]
+pub fn release_startup_code() {
+    let own_address = release_startup_code as fn() as usize;
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+    if let Some(code) = maps.lines().filter_map(file_backed_code).find(|code| code.contains(&own_address)) {
+        let start = std::ptr::without_provenance_mut(code.start);
+        // SAFETY: the range is a read-only mapping of a file, so the kernel restores the same bytes on the next access.
+        let _ = unsafe { rustix::mm::madvise(start, code.len(), rustix::mm::Advice::LinuxDontNeed) };
+    }
+}
+
+/// Returns the addresses of a line of /proc/self/maps, if it maps a file read-only and executable.
+fn file_backed_code(line: &str) -> Option<std::ops::Range<usize>> {
+    let mut columns = line.split_whitespace();
+    let (start, end) = columns.next()?.split_once('-')?;
+    let permissions = columns.next()?;
+    let inode = columns.nth(2)?;
+    if permissions != "r-xp" || inode == "0" {
+        return None;
+    }
+    Some(usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?)
+}
+
 /// The task list of the root cgroup of the v1 CPU controller. A thread can move there without leaving its systemd unit.
 const ROOT_GROUP: &str = "/sys/fs/cgroup/cpu/tasks";
 

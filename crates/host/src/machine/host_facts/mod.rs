@@ -136,7 +136,7 @@ fn read(path: &Path) -> io::Result<SourceFile> {
         return Err(ErrorKind::FileTooLarge.into());
     }
     // Allocate once: growing the buffer would leave copies of secrets in freed memory.
-    let mut text = Vec::with_capacity(FILE_MAX + 1);
+    let mut text = Vec::with_capacity(facts.len() as usize + 1);
     file.take(FILE_MAX as u64 + 1).read_to_end(&mut text)?;
     if text.len() > FILE_MAX {
         return Err(ErrorKind::FileTooLarge.into());
