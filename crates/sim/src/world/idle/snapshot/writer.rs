@@ -20,6 +20,13 @@ enum GrowingList {
     Kept,
 }
 
+/// Each growing list, by the serialised names of its struct and its field. A test checks that the core has them all.
+const GROWING_LISTS: [(&str, &str, GrowingList); 3] = [
+    ("RetransmitBuffer", "kept", GrowingList::Dropped),
+    ("SentDigests", "kept", GrowingList::Dropped),
+    ("QuorumState", "said", GrowingList::Kept),
+];
+
 pub(super) struct FieldWriter<'a> {
     writer: &'a mut SnapshotWriter,
     /// The field of this struct that is a log.
@@ -154,11 +161,7 @@ impl<'a> ser::Serializer for &'a mut SnapshotWriter {
     }
 
     fn serialize_struct(self, name: &'static str, _: usize) -> Result<FieldWriter<'a>, UnsupportedState> {
-        let log = match name {
-            "History" | "Said" => Some(("kept", GrowingList::Dropped)),
-            "Voices" => Some(("said", GrowingList::Kept)),
-            _ => None,
-        };
+        let log = GROWING_LISTS.iter().find(|(owner, ..)| *owner == name).map(|&(_, field, list)| (field, list));
         Ok(FieldWriter { writer: self, log })
     }
 
@@ -244,3 +247,25 @@ macro_rules! fields {
 
 fields!(SerializeStruct);
 fields!(SerializeStructVariant);
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use super::*;
+    use crate::node::logic::NodeLogic;
+    use crate::plan::ClusterPlan;
+    use crate::world::SimWorld;
+
+    #[test]
+    fn every_growing_list_exists_in_the_core() {
+        let plan =
+            ClusterPlan::from_files("bcast eth0\nnode ada bob\n#@ witness pi\n", "ada 192.0.2.80/24/eth0\n").unwrap();
+        let mut world = SimWorld::new(plan, 1, false);
+        world.boot(0);
+        let Some(NodeLogic::Systole(core)) = &world.nodes[0].core else { panic!("the node did not boot") };
+        let snapshot = CoreSnapshot::of(core).unwrap();
+        let found = snapshot.exceptions.iter().filter(|(_, exception)| *exception == Exception::InLog).count();
+        assert_eq!(found, GROWING_LISTS.len(), "GROWING_LISTS must have the serialised names of the core");
+    }
+}
