@@ -58,7 +58,7 @@ pub enum ScriptError {
     #[error("invalid clock drift `{0}`: expected a signed percentage below 6%, such as +0.5% or -1%")]
     ClockDrift(String),
     /// A percentage cannot be parsed, or is out of range.
-    #[error("invalid percentage `{0}`: expected a value up to 100%, such as 20% or 0.5%")]
+    #[error("invalid percentage `{0}`: expected a value up to 100% in steps of 0.1%, such as 20% or 0.5%")]
     Percentage(String),
     /// The argument of `dice` cannot be parsed.
     #[error("invalid random seed `{0}`: expected a whole number")]

@@ -394,11 +394,13 @@ fn read_ms(text: &str) -> Result<u64, ScriptError> {
     Ok(whole * 1000 + part)
 }
 
-/// Parses a percentage with at most one decimal.
+/// Parses a percentage that is a multiple of 0.1%.
 fn read_per_mille(text: &str) -> Result<u64, ScriptError> {
     let wrong = || ScriptError::Percentage(text.into());
     let number = text.strip_suffix('%').ok_or_else(wrong)?;
     let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
-    let (whole, part): (u64, u64) = (whole.parse().map_err(|_| wrong())?, part.parse().map_err(|_| wrong())?);
-    if whole > 100 || part > 9 { Err(wrong()) } else { Ok(whole * 10 + part) }
+    let (tenths, finer) = part.split_at_checked(1).ok_or_else(wrong)?;
+    let whole: u64 = whole.parse().map_err(|_| wrong())?;
+    let tenths: u64 = tenths.parse().map_err(|_| wrong())?;
+    if whole > 100 || finer.chars().any(|digit| digit != '0') { Err(wrong()) } else { Ok(whole * 10 + tenths) }
 }
