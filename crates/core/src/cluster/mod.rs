@@ -2,21 +2,26 @@
 //!
 //! This file fixes the order in which the rules run. Each rule lives in the module of the state that it changes.
 
+mod context;
+mod legacy;
 mod output_queue;
+mod quorum;
+mod replicas;
+
+pub(crate) use context::{RuleContext, borrow_context};
+pub(crate) use output_queue::OutputQueue;
 
 use crate::clock::CoreClock;
-use crate::cluster::output_queue::OutputQueue;
 use crate::group::ManagedGroup;
 use crate::legacy::LegacyState;
 use crate::node::requests::OperatorRequests;
 use crate::node::{
-    HeartbeatSender, LifecycleStage, LocalIncarnation, LocalNetwork, MaintenanceState, NodeIdentity, PingNodes,
+    self, HeartbeatSender, LifecycleStage, LocalIncarnation, LocalNetwork, MaintenanceState, NodeIdentity, PingNodes,
     before_first,
 };
-use crate::peer::{Peer, PeerProtocol};
+use crate::peer::{Peer, PeerProtocol, Peers};
 use crate::quorum::QuorumState;
 use crate::replica::{GrantPersistence, LocalReplica};
-use crate::small_map::SmallMap;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use systole_guard::Guard;
@@ -24,7 +29,7 @@ use systole_types::api::input::Input;
 use systole_types::api::network::NetworkResponse;
 use systole_types::api::output::{Event, Output};
 use systole_types::message::NodeState;
-use systole_types::names::{Generation, GroupId, NodeName, Sequence};
+use systole_types::names::{Generation, GroupId, Sequence};
 use systole_types::settings::ClusterSettings;
 use systole_types::time::Moment;
 use systole_types::vote::NodeIndex;
@@ -43,7 +48,7 @@ pub struct Cluster {
     #[serde(rename = "media")]
     pub(crate) network: LocalNetwork,
     pub(crate) pings: PingNodes,
-    pub(crate) peers: SmallMap<NodeName, Peer>,
+    pub(crate) peers: Peers,
     pub(crate) groups: Vec<ManagedGroup>,
     /// The state of the resource protocol with a legacy Heartbeat peer.
     #[serde(rename = "old")]
@@ -102,7 +107,7 @@ impl Cluster {
             return;
         }
         self.outbox.guard.note(self.clock.now, &input);
-        if self.changes_beat(&input) {
+        if node::changes_beat(&self.groups, &input) {
             self.sender.send_now();
         }
         match input {
@@ -131,17 +136,23 @@ impl Cluster {
             Input::Reply(NetworkResponse::HostChecked { node, result: host_probe }) => {
                 self.on_host_check_result(&node, host_probe)
             }
-            Input::Reply(NetworkResponse::Outside { interface, hosts }) => self.on_neighbour_results(interface, hosts),
+            Input::Reply(NetworkResponse::Outside { interface, hosts }) => {
+                self.network.on_neighbour_results(interface, hosts, &mut self.sender)
+            }
             Input::Reply(NetworkResponse::HostProbe { echo, node }) => self.on_host_probe_change(node.as_ref(), echo),
             Input::Reply(NetworkResponse::ArpTested(test)) => self.arp_tested(test),
             Input::Reply(NetworkResponse::Neighbours { node, any }) => self.on_neighbours_known(&node, any),
-            Input::Reply(NetworkResponse::Store { answer }) => self.on_store_response(answer),
-            Input::Reply(NetworkResponse::Challenged { result }) => self.on_challenge_result(result),
+            Input::Reply(NetworkResponse::Store { answer }) => {
+                self.quorum.on_store_response(borrow_context!(self), answer, &mut self.sender, &mut self.outbox)
+            }
+            Input::Reply(NetworkResponse::Challenged { result }) => {
+                self.quorum.on_challenge_result(borrow_context!(self), result)
+            }
             Input::Reply(NetworkResponse::Grant { copy, line }) => self.on_witness_term(copy, line),
             Input::Reply(NetworkResponse::Fenced { node, off }) => self.on_fence_result(node, off),
             Input::GrantsWritten { records } => self.records_written(&records),
             Input::ReplicaObserved { group, sight } => self.on_replica_observation(group, sight),
-            Input::RuleWritten { agreed } => self.rule_written(agreed),
+            Input::RuleWritten { agreed } => self.quorum.rule_written(borrow_context!(self), agreed, &mut self.outbox),
             Input::Gaps { node, observed } => self.remember_gaps(&node, observed),
             Input::MaintenanceLoaded { pause } => self.merge_maintenance(pause),
             Input::AddressesExpired => self.on_addresses_expired(),
@@ -151,8 +162,23 @@ impl Cluster {
         self.reconcile();
     }
 
-    /// Runs all rules after an input: failure detection, groups, probes, commands, shutdown, and finally the heartbeat.
+    /// Runs all rules after an input. Each phase reads what the earlier ones have decided, so their order is part of
+    /// the behaviour.
     fn reconcile(&mut self) {
+        self.update_membership();
+        self.update_permissions();
+        self.place_groups();
+        self.schedule_probes();
+        self.finish_moves();
+        self.request_permissions();
+        self.advance_lifecycle();
+        if !self.incarnation.has_ended() {
+            self.send_messages();
+        }
+    }
+
+    /// Decides which links, peers and ping nodes are alive. It comes first, because every other rule depends on that.
+    fn update_membership(&mut self) {
         self.network.watch(self.clock.now);
         self.detect_failures();
         self.reconcile_connectivity();
@@ -160,8 +186,17 @@ impl Cluster {
         self.report_one_way_peers();
         self.report_rejected_frames();
         self.update_local_state();
+    }
+
+    /// Updates maintenance and the lease, so that no group starts or keeps running on a permission that has expired.
+    /// Maintenance comes first, because it exempts groups from the lease.
+    fn update_permissions(&mut self) {
         self.reconcile_maintenance();
         self.reconcile_quorum();
+    }
+
+    /// Starts and stops groups. With a legacy peer, its protocol first decides which groups this node may hold.
+    fn place_groups(&mut self) {
         self.reconcile_legacy();
         self.reconcile_groups();
         if self.legacy_peer().is_some() {
@@ -169,24 +204,42 @@ impl Cluster {
             self.reconcile_legacy();
             self.reconcile_groups();
         }
+    }
+
+    /// Follows the placement, because the groups that this node wants or holds determine what must be probed.
+    fn schedule_probes(&mut self) {
         self.update_host_probes();
         self.request_host_checks();
         self.update_neighbour_probes();
         self.start_arp_probes();
+    }
+
+    /// Answers move commands. This precedes the requests for permissions, so that a failed command causes no fencing.
+    fn finish_moves(&mut self) {
         if self.reconcile_requests() {
             // A failed command withdraws its order. Update the claims, so that the next heartbeat does not request the
             // move.
             self.reconcile_groups();
         }
+    }
+
+    /// Requests the write grants, fencing and votes that the final claims need. Replicas come before fencing, because
+    /// a pending write grant can be the reason to fence.
+    fn request_permissions(&mut self) {
         self.reconcile_replicas();
         self.reconcile_fencing();
-        self.request_votes();
+        self.quorum.request_votes(borrow_context!(self), &mut self.sender, &mut self.outbox);
+    }
+
+    /// Completes a restart, a maintenance request or a shutdown. Each must see the jobs and disk writes begun above.
+    fn advance_lifecycle(&mut self) {
         self.reconcile_restart();
         self.reconcile_maintenance_request();
         self.finish_shutdown();
-        if self.incarnation.has_ended() {
-            return;
-        }
+    }
+
+    /// Comes last, so that one heartbeat carries everything that this input has changed.
+    fn send_messages(&mut self) {
         self.request_retransmissions();
         self.request_peer_heartbeat();
         self.send_due_heartbeats();
@@ -203,16 +256,6 @@ impl Cluster {
 
     pub(crate) fn deadtime(&self) -> Duration {
         self.settings.timing.deadtime()
-    }
-
-    /// The longest gap between two heartbeats of a healthy node, if none is lost.
-    pub(crate) fn max_heartbeat_gap(&self) -> Duration {
-        self.keepalive().saturating_mul(3) / 2
-    }
-
-    /// Returns whether the peer has acknowledged our message `number`, or a later one of this incarnation.
-    pub(crate) fn has_acknowledged(&self, peer: &Peer, number: Sequence) -> bool {
-        peer.incarnation.has_acknowledged(&self.settings.me, self.incarnation.identity.generation, number)
     }
 
     /// Returns this node's generation. It is raised if a peer has seen a higher one.
@@ -243,7 +286,7 @@ impl Cluster {
     }
 
     pub(crate) fn index_of(&self, id: GroupId) -> Option<usize> {
-        self.groups.iter().position(|g| g.settings.id == id)
+        self.context().index_of(id)
     }
 }
 

@@ -29,9 +29,9 @@ impl Cluster {
             self.clock.stalls.draining && self.clock.stalls.longest_recent(self.clock.now) < SHORT_STALL;
         for index in 0..self.groups.len() {
             let group = &self.groups[index];
-            if is_short_stall && self.can_suspend(group) {
+            if is_short_stall && group.can_suspend(self.context()) {
                 self.suspend_briefly(index, Interruption::Stall);
-            } else if !group.is_suspended() && !self.maintenance_keeps_addresses(group.settings.id) {
+            } else if !group.is_suspended() && !self.maintenance.keeps_addresses(&self.clock, group.settings.id) {
                 self.give_up(index, &StopReason::AddressesExpired);
             }
         }

@@ -1,24 +1,28 @@
 //! Decides how long a group stays on a node whose interface has lost its carrier.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::{Interruption, ManagedGroup, ServiceCarrierLoss};
-use crate::node::FAST_INTERVAL;
+use crate::node::{FAST_INTERVAL, LocalNetwork};
+use crate::peer::Peers;
 use std::time::Duration;
 use systole_types::message::beat::Fitness;
 use systole_types::names::NodeName;
+use systole_types::settings::ClusterSettings;
 
 impl Cluster {
     pub(super) fn watch_carrier(&mut self, index: usize, fitness: Fitness) {
         let group = &self.groups[index];
         let now = self.clock.now;
         let before = group.hold().and_then(|hold| hold.carrier_loss);
-        let starting = || ServiceCarrierLoss { since: now, said: None, until: now + self.answer_timeout(group) };
+        let starting = || ServiceCarrierLoss { since: now, said: None, until: now + group.answer_timeout(self) };
         let no_carrier = (fitness == Fitness::NoCarrier).then(|| before.unwrap_or_else(starting));
         // Remove the addresses early: the peer sends ARP probes before it takes over, and another interface of this
         // node might answer them.
         let is_due = |no_carrier: &ServiceCarrierLoss| {
-            let Some(respite) = self.host_probe_grace(group) else { return false };
-            !self.has_link_to_peer() && self.can_suspend(group) && self.clock.due(no_carrier.since + respite / 3)
+            let Some(respite) = group.host_probe_grace(self) else { return false };
+            !self.network.has_link_to_peer(&self.peers)
+                && group.can_suspend(self.context())
+                && self.clock.due(no_carrier.since + respite / 3)
         };
         if let Some(ServiceCarrierLoss { until, .. }) = no_carrier.filter(is_due) {
             self.suspend(index, Interruption::NoCarrier, until);
@@ -27,47 +31,51 @@ impl Cluster {
             hold.carrier_loss = no_carrier;
         }
     }
+}
 
+impl ManagedGroup {
     /// Returns whether a group without carrier may be released to `to`.
     ///
     /// Waits until `to` has acknowledged the heartbeat that reported the loss, or for a timeout. That node may not
     /// receive our heartbeats, or may have lost its own carrier on the same switch.
-    pub(super) fn may_release_without_carrier(&self, to: &NodeName, group: &ManagedGroup) -> bool {
-        let Some(no_carrier) = group.hold().and_then(|hold| hold.carrier_loss) else { return false };
-        let heard = |said| self.peers.get(to).is_some_and(|peer| self.has_acknowledged(peer, said));
-        no_carrier.said.is_some_and(heard) && self.clock.due(no_carrier.since + self.carrier_tolerance())
-            || self.clock.due(no_carrier.until)
+    pub(super) fn may_release_without_carrier(&self, cx: RuleContext<'_>, to: &NodeName) -> bool {
+        let Some(no_carrier) = self.hold().and_then(|hold| hold.carrier_loss) else { return false };
+        let heard = |said| cx.peers.get(to).is_some_and(|peer| peer.has_acknowledged(cx, said));
+        no_carrier.said.is_some_and(heard) && cx.clock.due(no_carrier.since + carrier_tolerance(cx.settings))
+            || cx.clock.due(no_carrier.until)
     }
 
     /// How long a group without carrier waits for the peer's answer. While another link works, waiting only delays the failover.
     /// Otherwise the group must be stopped, or suspended, before the peer declares this node dead.
-    fn answer_timeout(&self, group: &ManagedGroup) -> Duration {
-        let longest = self.longest_without_carrier();
-        let before_verdict = self.host_probe_grace(group).map_or(longest, |respite| respite.min(longest));
-        if self.has_link_to_peer() {
-            FAST_INTERVAL.min(before_verdict).max(self.carrier_tolerance())
-        } else if self.can_suspend(group) {
+    fn answer_timeout(&self, cluster: &Cluster) -> Duration {
+        let longest = longest_without_carrier(&cluster.settings);
+        let before_verdict = self.host_probe_grace(cluster).map_or(longest, |respite| respite.min(longest));
+        if cluster.network.has_link_to_peer(&cluster.peers) {
+            FAST_INTERVAL.min(before_verdict).max(carrier_tolerance(&cluster.settings))
+        } else if self.can_suspend(cluster.context()) {
             longest
         } else {
             before_verdict
         }
     }
+}
 
-    /// The time without carrier that `#@ fastdead` tolerates.
-    fn carrier_tolerance(&self) -> Duration {
-        if !self.settings.continuity {
-            return Duration::ZERO;
-        }
-        self.settings.timing.fastdead().floor().unwrap_or(Duration::MAX).min(self.longest_without_carrier())
+impl LocalNetwork {
+    fn has_link_to_peer(&self, peers: &Peers) -> bool {
+        let mut links = peers.values().flat_map(|peer| peer.links.states.iter());
+        links.any(|(link, sight)| sight.up && self.works(link))
     }
+}
 
-    /// The longest wait without carrier that still leaves time to stop the group before the peer's deadtime expires.
-    fn longest_without_carrier(&self) -> Duration {
-        self.deadtime().saturating_sub(self.keepalive()) * 3 / 4
+/// The time without carrier that `#@ fastdead` tolerates.
+fn carrier_tolerance(settings: &ClusterSettings) -> Duration {
+    if !settings.continuity {
+        return Duration::ZERO;
     }
+    settings.timing.fastdead().floor().unwrap_or(Duration::MAX).min(longest_without_carrier(settings))
+}
 
-    fn has_link_to_peer(&self) -> bool {
-        let mut links = self.peers.values().flat_map(|peer| peer.links.states.iter());
-        links.any(|(link, sight)| sight.up && self.network.works(link))
-    }
+/// The longest wait without carrier that still leaves time to stop the group before the peer's deadtime expires.
+fn longest_without_carrier(settings: &ClusterSettings) -> Duration {
+    settings.timing.deadtime().saturating_sub(settings.timing.keepalive()) * 3 / 4
 }

@@ -4,8 +4,10 @@
 //! way, and the two never apply different rules (decision 45). See placement.rs for the comparison.
 
 use super::state::{ConflictStage, GroupConflict};
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement::{self, ActivePlacement};
+use crate::group::reconcile::highest_epoch;
 use crate::group::{GroupStep, ManagedGroup, StopReason};
 use crate::peer::Peer;
 use std::time::Duration;
@@ -13,7 +15,7 @@ use systole_types::api::job::JobKind;
 use systole_types::api::output::Event;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
-use systole_types::settings::Failback;
+use systole_types::settings::{ClusterSettings, Failback};
 
 /// The time that the peer gets to acknowledge our heartbeats. A peer that does not receive them would never give way.
 const HEARD_WITHIN: Duration = Duration::from_millis(300);
@@ -23,13 +25,6 @@ const REPORTED_AFTER: Duration = Duration::from_secs(1);
 const REMOVED_WITHIN: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// Returns whether a failover of this group can be cancelled. A start that has touched a disk or a replica cannot
-    /// be undone, and a leader is chosen by its application.
-    pub(super) fn is_contestable(&self, group: &ManagedGroup) -> bool {
-        let has_data = group.settings.has_data || group.replica.is_some();
-        self.settings.continuity && self.settings.is_pair() && !has_data && !group.settings.follows
-    }
-
     /// Raises the epoch if this node should win the conflict. Returns true while that waits for the peer's
     /// acknowledgement.
     pub(super) fn contest(&mut self, index: usize, fitness: Fitness) -> bool {
@@ -40,14 +35,15 @@ impl Cluster {
         if fitness != Fitness::Fit {
             return false;
         }
-        let Some(peer) = placement::winning_peer(group, self).filter(|peer| self.serves_better(group, peer)) else {
+        let Some(peer) = placement::winning_peer(group, self).filter(|peer| group.serves_better(self.context(), peer))
+        else {
             return false;
         };
-        let hears_us = peer.incarnation.proof.given && self.hears_us(peer) == Some(true);
+        let hears_us = peer.incarnation.proof.given && peer.hears_us(self) == Some(true);
         if self.clock.stalls.draining || !hears_us {
             return !self.clock.due(conflict.since + HEARD_WITHIN);
         }
-        let epoch = self.highest_epoch(group.settings.id).saturating_add(1);
+        let epoch = highest_epoch(self.context(), group.settings.id).saturating_add(1);
         let group = &mut self.groups[index];
         group.epochs.known = epoch;
         group.epochs.held = epoch;
@@ -61,7 +57,7 @@ impl Cluster {
     fn open_conflict(&mut self, index: usize) {
         let group = &self.groups[index];
         let is_known = group.hold().is_none_or(|hold| hold.conflict.is_some());
-        if is_known || !self.is_contestable(group) || placement::conflicting_peer(group, self).is_none() {
+        if is_known || !group.is_contestable(&self.settings) || placement::conflicting_peer(group, self).is_none() {
             return;
         }
         let is_behind = placement::winning_peer(group, self).is_some();
@@ -69,32 +65,6 @@ impl Cluster {
         let conflict = GroupConflict { since: self.clock.now, stage, both_served: false, reported: false };
         set_conflict(&mut self.groups[index], Some(conflict));
         self.sender.send_now();
-    }
-
-    /// Returns whether this node should win: its service is running, while the peer's is still starting, is cut off
-    /// from the network, or would fail back anyway.
-    fn serves_better(&self, group: &ManagedGroup, peer: &Peer) -> bool {
-        if group.claim_state() != ClaimState::Running {
-            return false;
-        }
-        let Some(claim) = peer.claim(group.settings.id) else { return false };
-        claim.state == ClaimState::Starting || claim.fitness == Fitness::NoCarrier || self.would_fail_back(group, peer)
-    }
-
-    /// After an interruption shorter than deadtime the home node keeps the group, as a failback would cost a second outage.
-    fn would_fail_back(&self, group: &ManagedGroup, peer: &Peer) -> bool {
-        let now = self.clock.now;
-        let was_short = peer.alive_since().is_some_and(|since| now.since(since) > self.deadtime())
-            && self.clock.stalls.longest_recent(now) < self.deadtime();
-        let is_home = group.settings.home() == Some(&self.settings.me);
-        was_short && is_home && self.settings.failback != Failback::Off && !group.settings.warm
-    }
-
-    pub(super) fn has_removed_addresses(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        match peer.claim(group.settings.id).map(|claim| claim.state) {
-            Some(ClaimState::Stopping) => group.others.letting_go.is_some_and(|at| self.clock.due(at + REMOVED_WITHIN)),
-            state => !state.is_some_and(ClaimState::is_held),
-        }
     }
 
     /// Tracks a peer that also runs the group, and reports the split brain once. Returns `decision` with a refined
@@ -155,7 +125,7 @@ impl Cluster {
             Some(_) if we_keep => self.clock.due(conflict.since + REPORTED_AFTER),
             _ => conflict.both_served,
         };
-        if conflict.stage == ConflictStage::Raised && self.has_removed_addresses(peer, group) {
+        if conflict.stage == ConflictStage::Raised && peer.has_removed_addresses(&self.clock, group) {
             conflict.stage = ConflictStage::Closed;
             self.announce(index);
         }
@@ -177,12 +147,49 @@ impl Cluster {
             self.apply_step(index, GroupStep::job(JobKind::Announce));
         }
     }
+}
+
+impl ManagedGroup {
+    /// Returns whether a failover of this group can be cancelled. A start that has touched a disk or a replica cannot
+    /// be undone, and a leader is chosen by its application.
+    pub(super) fn is_contestable(&self, settings: &ClusterSettings) -> bool {
+        let has_data = self.settings.has_data || self.replica.is_some();
+        settings.continuity && settings.is_pair() && !has_data && !self.settings.follows
+    }
+
+    /// Returns whether this node should win: its service is running, while the peer's is still starting, is cut off
+    /// from the network, or would fail back anyway.
+    fn serves_better(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
+        if self.claim_state() != ClaimState::Running {
+            return false;
+        }
+        let Some(claim) = peer.claim(self.settings.id) else { return false };
+        claim.state == ClaimState::Starting || claim.fitness == Fitness::NoCarrier || self.would_fail_back(cx, peer)
+    }
+
+    /// After an interruption shorter than deadtime the home node keeps the group, as a failback would cost a second outage.
+    fn would_fail_back(&self, cx: RuleContext<'_>, peer: &Peer) -> bool {
+        let now = cx.clock.now;
+        let was_short = peer.alive_since().is_some_and(|since| now.since(since) > cx.deadtime())
+            && cx.clock.stalls.longest_recent(now) < cx.deadtime();
+        let is_home = self.settings.home() == Some(&cx.settings.me);
+        was_short && is_home && cx.settings.failback != Failback::Off && !self.settings.warm
+    }
 
     /// Returns whether the group needs the peer's reply to end a conflict or a suspension. Heartbeats are then sent
     /// faster, so that a lost one costs little time.
-    pub(crate) fn awaits_peer(&self, group: &ManagedGroup) -> bool {
-        let conflict = group.hold().and_then(|hold| hold.conflict);
-        group.is_suspended() || conflict.is_some_and(|conflict| self.clock.now.since(conflict.since) < REPORTED_AFTER)
+    pub(crate) fn awaits_peer(&self, clock: &CoreClock) -> bool {
+        let conflict = self.hold().and_then(|hold| hold.conflict);
+        self.is_suspended() || conflict.is_some_and(|conflict| clock.now.since(conflict.since) < REPORTED_AFTER)
+    }
+}
+
+impl Peer {
+    pub(super) fn has_removed_addresses(&self, clock: &CoreClock, group: &ManagedGroup) -> bool {
+        match self.claim(group.settings.id).map(|claim| claim.state) {
+            Some(ClaimState::Stopping) => group.others.letting_go.is_some_and(|at| clock.due(at + REMOVED_WITHIN)),
+            state => !state.is_some_and(ClaimState::is_held),
+        }
     }
 }
 

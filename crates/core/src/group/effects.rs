@@ -22,7 +22,7 @@ impl Cluster {
         for peer in self.peers.values_mut() {
             peer.incarnation.forget_disk();
         }
-        self.write_records();
+        self.grant_store.write_records(&mut self.outbox);
         for index in 0..self.groups.len() {
             let id = self.groups[index].settings.id;
             // If a group could not be inspected, assume that parts of it are running.
@@ -31,7 +31,7 @@ impl Cluster {
             let stale = self.clock.stalls.draining && self.groups[index].claim_state() == ClaimState::Stopping;
             let condition =
                 if stale && condition != GroupCondition::Stopped { GroupCondition::Partial } else { condition };
-            let untouched = self.is_maintained(id);
+            let untouched = self.maintenance.covers(id);
             self.give_up_if_withheld(index);
             let step = self.groups[index].on_inspected(condition, untouched, self.clock.now);
             self.apply_step(index, step);
@@ -99,26 +99,26 @@ impl Cluster {
     pub fn decision(&self, group: GroupId) -> Option<&GroupDecision> {
         self.groups.iter().find(|g| g.settings.id == group).map(|g| &g.explanation.decision)
     }
+}
 
-    /// Builds the timeline of the start that `proof` allows.
-    pub(crate) fn start_decision(&self, index: usize, proof: &SafeToTake) -> GroupDecision {
-        let group = &self.groups[index];
-        let from = proof.from().and_then(|name| self.peers.get(name));
-        let silence = |peer: &Peer| if let PeerPresence::Dead(silent) = peer.presence { Some(silent) } else { None };
-        // Ignore a peer failure from before the group's previous start or stop: it did not cause this one.
-        let news = |silent: &SilenceTimeline| silent.verdict >= group.explanation.decision.at;
-        let mut decision = GroupDecision { from: from.map(|peer| peer.name.clone()), ..self.stop_decision(index) };
-        if proof.silent().is_some() {
-            decision.silence = from.and_then(silence).filter(news);
-            decision.arp_probe = group.arp.asked_and_answered();
-        } else if from.is_some() {
-            decision.letting_go = group.others.letting_go;
-        }
-        decision
+/// Builds the timeline of the start that `proof` allows.
+pub(super) fn start_decision(cluster: &Cluster, index: usize, proof: &SafeToTake) -> GroupDecision {
+    let group = &cluster.groups[index];
+    let from = proof.from().and_then(|name| cluster.peers.get(name));
+    let silence = |peer: &Peer| if let PeerPresence::Dead(silent) = peer.presence { Some(silent) } else { None };
+    // Ignore a peer failure from before the group's previous start or stop: it did not cause this one.
+    let news = |silent: &SilenceTimeline| silent.verdict >= group.explanation.decision.at;
+    let mut decision = GroupDecision { from: from.map(|peer| peer.name.clone()), ..stop_decision(cluster, index) };
+    if proof.silent().is_some() {
+        decision.silence = from.and_then(silence).filter(news);
+        decision.arp_probe = group.arp.asked_and_answered();
+    } else if from.is_some() {
+        decision.letting_go = group.others.letting_go;
     }
+    decision
+}
 
-    /// Builds the timeline of a stop.
-    pub(crate) fn stop_decision(&self, index: usize) -> GroupDecision {
-        GroupDecision { asked: progress::asked_at(self, index), ..GroupDecision::at(self.clock.now) }
-    }
+/// Builds the timeline of a stop.
+pub(super) fn stop_decision(cluster: &Cluster, index: usize) -> GroupDecision {
+    GroupDecision { asked: progress::asked_at(cluster, index), ..GroupDecision::at(cluster.clock.now) }
 }

@@ -3,8 +3,9 @@
 //! The group is kept if no peer can have taken it over. It is stopped if that is still unknown when the addresses
 //! expire (decision 17).
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement;
+use crate::group::reconcile::highest_epoch;
 use crate::group::safety::{self, SafeToTake, StartBlocker};
 use crate::peer::{PeerPresence, PeerProtocol};
 use systole_types::message::beat::{ClaimState, Fitness};
@@ -25,77 +26,18 @@ impl Cluster {
             return false;
         }
         let now = self.clock.now;
-        let step = match self.leftover_action(index) {
+        let step = match leftover_action(self, index) {
             LeftoverAction::Wait => return false,
             LeftoverAction::Keep(proof) => {
                 let due = placement::failback_due(&self.groups[index], self);
-                let highest = self.highest_epoch(self.groups[index].settings.id);
-                let untouched = self.is_maintained(self.groups[index].settings.id);
+                let highest = highest_epoch(self.context(), self.groups[index].settings.id);
+                let untouched = self.maintenance.covers(self.groups[index].settings.id);
                 self.groups[index].keep(proof, highest, due, untouched, now)
             }
             LeftoverAction::GiveUp(why) => self.groups[index].stop(&why, now),
         };
         self.apply_step(index, step);
         true
-    }
-
-    fn leftover_action(&self, index: usize) -> LeftoverAction {
-        let group = &self.groups[index];
-        let Some(leftover) = group.leftover() else { return LeftoverAction::Wait };
-        let id = group.settings.id;
-        let holder = self.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
-        // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
-        // not inspected the group yet claims `Unable`.
-        let twin = self.peers.values().find(|p| {
-            let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
-            found
-                && p.incarnation.proof.given
-                && !p.incarnation.lags
-                && placement::has_priority(&group.settings, self, p)
-        });
-        if let Some(twin) = twin {
-            return LeftoverAction::GiveUp(format!(
-                "the group's resources were left over from before the daemon started, and it also runs on {}",
-                twin.name
-            ));
-        }
-        if self.is_maintained(id) && holder.is_none() {
-            // No peer takes over during maintenance, so the group can wait instead of being stopped.
-            let proof = safety::examine_leftover(self, index, self.has_waited());
-            return match proof {
-                Ok(proof) if !self.clock.due(leftover.until) => LeftoverAction::Keep(proof),
-                _ => LeftoverAction::Wait,
-            };
-        }
-        let left = |why: &str| {
-            LeftoverAction::GiveUp(format!(
-                "the group's resources were left over from before the daemon started, and {why}"
-            ))
-        };
-        match self.fitness(index) {
-            Fitness::Fit if group.settings.rank(&self.settings.me).is_some() => {}
-            Fitness::Fit => return left("`#@ nodes=` in haresources does not allow the group on this node"),
-            Fitness::NoCarrier => return left("the interface of its service address has no carrier"),
-            Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
-        }
-        // The legacy protocol cannot express the adoption of a running group.
-        if let Some(old) = self.peers.values().find(|p| p.incarnation.protocol == PeerProtocol::Heartbeat) {
-            return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", old.name));
-        }
-        if let Some(holder) = holder {
-            return left(&format!("{} has taken it over", holder.name));
-        }
-        match safety::examine_leftover(self, index, self.has_waited()) {
-            Ok(proof) if !self.clock.due(leftover.until) => LeftoverAction::Keep(proof),
-            Ok(_) => left("its service address has expired"),
-            Err(doubt) if self.clock.due(leftover.until) => left(&why_unknown(&doubt)),
-            Err(_) => LeftoverAction::Wait,
-        }
-    }
-
-    /// Returns whether every live peer has had time to send a heartbeat since this daemon started.
-    fn has_waited(&self) -> bool {
-        self.clock.due(self.incarnation.started + self.max_heartbeat_gap())
     }
 
     /// Returns whether a leftover group needs ARP probes, because a peer that may also run it has sent no claim for it.
@@ -107,6 +49,65 @@ impl Cluster {
             .values()
             .any(|p| p.presence == PeerPresence::NeverHeard || p.lacks_group(self.groups[index].settings.id))
     }
+}
+
+fn leftover_action(cluster: &Cluster, index: usize) -> LeftoverAction {
+    let group = &cluster.groups[index];
+    let Some(leftover) = group.leftover() else { return LeftoverAction::Wait };
+    let id = group.settings.id;
+    let holder = cluster.peers.values().find(|p| p.claim(id).is_some_and(|claim| claim.state.runs()));
+    // After a split brain, a peer may have the same leftover. It then claims `Stopping` and `Fit`; a peer that has
+    // not inspected the group yet claims `Unable`.
+    let twin = cluster.peers.values().find(|p| {
+        let found = p.claim(id).is_some_and(|c| c.state == ClaimState::Stopping && c.fitness == Fitness::Fit);
+        found
+            && p.incarnation.proof.given
+            && !p.incarnation.lags
+            && placement::has_priority(&group.settings, cluster, p)
+    });
+    if let Some(twin) = twin {
+        return LeftoverAction::GiveUp(format!(
+            "the group's resources were left over from before the daemon started, and it also runs on {}",
+            twin.name
+        ));
+    }
+    if cluster.maintenance.covers(id) && holder.is_none() {
+        // No peer takes over during maintenance, so the group can wait instead of being stopped.
+        let proof = safety::examine_leftover(cluster, index, has_waited(cluster.context()));
+        return match proof {
+            Ok(proof) if !cluster.clock.due(leftover.until) => LeftoverAction::Keep(proof),
+            _ => LeftoverAction::Wait,
+        };
+    }
+    let left = |why: &str| {
+        LeftoverAction::GiveUp(format!(
+            "the group's resources were left over from before the daemon started, and {why}"
+        ))
+    };
+    match cluster.fitness(index) {
+        Fitness::Fit if group.settings.rank(&cluster.settings.me).is_some() => {}
+        Fitness::Fit => return left("`#@ nodes=` in haresources does not allow the group on this node"),
+        Fitness::NoCarrier => return left("the interface of its service address has no carrier"),
+        Fitness::Failed | Fitness::Unable => return left("this node cannot run it now"),
+    }
+    // The legacy protocol cannot express the adoption of a running group.
+    if let Some(old) = cluster.peers.values().find(|p| p.incarnation.protocol == PeerProtocol::Heartbeat) {
+        return left(&format!("{} runs legacy Heartbeat, from which the group must be requested again", old.name));
+    }
+    if let Some(holder) = holder {
+        return left(&format!("{} has taken it over", holder.name));
+    }
+    match safety::examine_leftover(cluster, index, has_waited(cluster.context())) {
+        Ok(proof) if !cluster.clock.due(leftover.until) => LeftoverAction::Keep(proof),
+        Ok(_) => left("its service address has expired"),
+        Err(doubt) if cluster.clock.due(leftover.until) => left(&why_unknown(&doubt)),
+        Err(_) => LeftoverAction::Wait,
+    }
+}
+
+/// Returns whether every live peer has had time to send a heartbeat since this daemon started.
+fn has_waited(cx: RuleContext<'_>) -> bool {
+    cx.clock.due(cx.incarnation.started + cx.max_heartbeat_gap())
 }
 
 fn why_unknown(doubt: &StartBlocker) -> String {

@@ -22,12 +22,17 @@ mod transitions;
 mod warm;
 
 pub(crate) use arp::state::ArpProbeState;
+pub(crate) use reconcile::announced_fitness;
+#[cfg(test)]
+pub(crate) use reconcile::highest_epoch;
 pub(crate) use recovery::history::RETRY_DELAY_MAX;
+pub(crate) use recovery::{explain_state, retry_at};
 pub(crate) use state::{
     ActiveGroup, DeferredFailure, GroupRelease, GroupState, GroupStep, Interruption, LeftoverState, ServiceCarrierLoss,
     WarmServices,
 };
 pub(crate) use stop_reason::StopReason;
+pub(crate) use warm::warm_status;
 
 use crate::replica::LocalReplica;
 use crashes::CrashHistory;

@@ -50,7 +50,7 @@ pub(crate) fn has_priority(settings: &GroupSettings, cluster: &Cluster, peer: &P
 /// released in that state would run nowhere.
 pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
     let silent = |peer: &Peer| matches!(peer.presence, PeerPresence::NeverHeard | PeerPresence::Dead(_));
-    !cluster.judges_silence() && cluster.peers.values().any(silent)
+    !cluster.quorum.judges_silence(cluster.context()) && cluster.peers.values().any(silent)
 }
 
 /// Returns the most preferred live peer that can take the group.
@@ -76,7 +76,7 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
         return ActivePlacement::Go { reason: StopReason::Conflict, to: Some(conflicting.name.clone()) };
     }
     // Maintenance blocks every move except the resolution of a split brain, which is handled above.
-    if cluster.is_maintained(id) {
+    if cluster.maintenance.covers(id) {
         return ActivePlacement::Stay;
     }
     let successor = successor(group, cluster);
@@ -97,7 +97,7 @@ pub(crate) fn place_active(group: &ManagedGroup, fitness: Fitness, cluster: &Clu
         return ActivePlacement::Go { reason: StopReason::NotLeader(said), to: leader };
     }
     if fitness == Fitness::NoCarrier
-        && successor.as_ref().is_some_and(|to| cluster.may_release_without_carrier(to, group))
+        && successor.as_ref().is_some_and(|to| group.may_release_without_carrier(cluster.context(), to))
     {
         return ActivePlacement::Go { reason: StopReason::NoCarrier, to: successor };
     }
@@ -197,12 +197,14 @@ fn should_fail_back(group: &ManagedGroup, cluster: &Cluster) -> bool {
 /// Returns whether to cancel a start caused by fast failure detection, because the home node is back within deadtime.
 /// Finishing it and failing back later would cost two starts instead of one.
 fn is_failover_needless(group: &ManagedGroup, cluster: &Cluster) -> bool {
-    let Some(home) = cluster.partner().filter(|peer| Some(&peer.name) == group.settings.home()) else { return false };
+    let Some(home) = cluster.context().partner().filter(|peer| Some(&peer.name) == group.settings.home()) else {
+        return false;
+    };
     let is_early = |silent: SilenceTimeline| {
         let lately = silent.last_heard.is_some_and(|at| cluster.clock.now.since(at) < cluster.deadtime());
         lately && silent.limit == Some(TimeoutReason::HostProbeFailed)
     };
-    cluster.is_contestable(group)
+    group.is_contestable(&cluster.settings)
         && cluster.settings.failback != Failback::Off
         && group.hold().is_some_and(|hold| !hold.up && hold.failback_pending)
         && group.explanation.decision.silence.is_some_and(is_early)
@@ -214,7 +216,7 @@ fn is_failover_needless(group: &ManagedGroup, cluster: &Cluster) -> bool {
 /// Returns whether the peer has missed a heartbeat or seems to have restarted. No group is released to such a peer: it
 /// may already be dead, or its claims may be out of date.
 fn is_silent(peer: &Peer, cluster: &Cluster) -> bool {
-    peer.candidate.is_some() || peer.heard.silence.lasting(cluster.clock.now) > cluster.max_heartbeat_gap()
+    peer.candidate.is_some() || peer.heard.silence.lasting(cluster.clock.now) > cluster.context().max_heartbeat_gap()
 }
 
 /// Decides whether this node should request a group that it does not run.
@@ -266,7 +268,8 @@ fn chosen<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeN
 /// with a `Want` claim in the same epoch. A peer of an older version that has priority ignores this rule, and gets the
 /// group.
 fn last_active<'a>(group: &'a ManagedGroup, cluster: &'a Cluster) -> Option<&'a NodeName> {
-    let peer = cluster.partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
+    let peer =
+        cluster.context().partner().filter(|peer| cluster.settings.continuity && !peer.incarnation.config_differs)?;
     let id = group.settings.id;
     let epoch = group.epochs.known;
     if group.replica.is_some() {
@@ -294,7 +297,7 @@ fn is_candidate(name: &NodeName, group: &ManagedGroup, cluster: &Cluster) -> boo
     let Some(peer) = cluster.peers.get(name).filter(|p| p.incarnation.config_differs) else { return true };
     let wishes = peer.claim(group.settings.id).is_some_and(|c| c.state == ClaimState::Want);
     // Give way only after the peer has seen our `Want`. Otherwise both nodes could withdraw at once, again and again.
-    let insists = || group.want_sequence().is_none_or(|said| cluster.has_acknowledged(peer, said));
+    let insists = || group.want_sequence().is_none_or(|said| peer.has_acknowledged(cluster.context(), said));
     wishes && (group.claim_state() != ClaimState::Want || has_priority(&group.settings, cluster, peer) && insists())
 }
 
@@ -304,7 +307,7 @@ fn yields(group: &ManagedGroup, cluster: &Cluster) -> bool {
     let id = group.settings.id;
     let wishes = |p: &Peer| p.claim(id).is_some_and(|c| c.state == ClaimState::Want && c.to.is_none());
     // The peer must have acknowledged this incarnation, which rules out replayed heartbeats.
-    let lives = |p: &Peer| p.is_fit(id) && cluster.has_acknowledged(p, cluster.sender.first());
+    let lives = |p: &Peer| p.is_fit(id) && p.has_acknowledged(cluster.context(), cluster.sender.first());
     let elder = |p: &Peer| group.others.elders.contains(&p.name) && !group.others.crashes.knows(&p.name);
     cluster.peers.values().any(|p| lives(p) && elder(p) && wishes(p))
 }

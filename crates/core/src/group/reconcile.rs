@@ -1,9 +1,11 @@
 //! Reconciles each group: applies the placement and safety rules until its state no longer changes.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
+use crate::group::effects::{start_decision, stop_decision};
 use crate::group::placement::{self, ActivePlacement, StandbyPlacement};
-use crate::group::safety;
-use crate::group::{ActiveGroup, StopReason};
+use crate::group::recovery::knows_all_peer_claims;
+use crate::group::{ActiveGroup, StopReason, safety};
+use crate::legacy;
 use crate::node::commands::refusals;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
 use systole_types::api::command::SuggestedCommand::{Cleanup, EndMaintenance};
@@ -40,7 +42,7 @@ impl Cluster {
             self.give_up_if_withheld(index);
         }
         let successor = placement::successor(&self.groups[index], self);
-        let untouched = self.is_maintained(group);
+        let untouched = self.maintenance.covers(group);
         let now = self.clock.now;
         let step = self.groups[index].done(id, outcome, successor, untouched, now);
         self.apply_step(index, step);
@@ -54,8 +56,12 @@ impl Cluster {
             _ if group.failures.failed.is_some() => Fitness::Failed,
             Some(obstacle) => obstacle,
             None if group.lacks_lead() || group.lacks_warmth() && !self.is_started_whole(index) => Fitness::Unable,
-            None if self.is_replica_stale(index) || group.is_free() && self.is_partly_partitioned() => Fitness::Unable,
-            None if self.switchover_blocker(index).is_some() => Fitness::Unable,
+            None if self.groups[index].is_replica_stale(self.context())
+                || group.is_free() && self.quorum.is_partly_partitioned(self.context()) =>
+            {
+                Fitness::Unable
+            }
+            None if self.groups[index].switchover_blocker(self.context()).is_some() => Fitness::Unable,
             None => Fitness::Fit,
         }
     }
@@ -68,29 +74,6 @@ impl Cluster {
         match self.incarnation.hands.up && !self.incarnation.is_leaving() {
             false => Some(Fitness::Unable),
             true => (group.missing_interface.is_some() || no_carrier()).then_some(Fitness::NoCarrier),
-        }
-    }
-
-    /// Returns the fitness to announce in heartbeats.
-    ///
-    /// This also reports `Unable` if a third node would block the start, because a group released to this node would
-    /// then run nowhere.
-    pub(crate) fn announced_fitness(&self, index: usize) -> Fitness {
-        let fitness = self.fitness(index);
-        let id = self.groups[index].settings.id;
-        let keeps = |peer: &Peer| match peer.presence {
-            PeerPresence::Left => false,
-            PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || self.hears_us(peer) == Some(false),
-            _ if self.is_newcomer(peer) => false,
-            PeerPresence::NeverHeard => true,
-            PeerPresence::Dead(_) => !self.judges_silence(),
-        };
-        let held = !self.settings.is_pair() && self.groups[index].is_free() && self.peers.values().any(|p| p.holds(id));
-        let is_kept = self.is_isolated() || held && self.peers.values().any(keeps);
-        match fitness {
-            Fitness::Fit if is_kept || self.groups[index].is_suspended() => Fitness::Unable,
-            Fitness::Fit if self.groups[index].hold().is_some() && self.was_cut_off_lately() => Fitness::NoCarrier,
-            fitness => fitness,
         }
     }
 
@@ -133,9 +116,10 @@ impl Cluster {
         self.watch_carrier(index, fitness);
         let is_undecided = self.contest(index, fitness);
         let decision = {
-            let old = self.legacy_peer().map(|_| self.keep_with_legacy_peer(index));
-            let overruled =
-                self.peer_has_grant(index).then_some(ActivePlacement::Go { reason: StopReason::Outdated, to: None });
+            let old = self.legacy_peer().map(|_| legacy::keep_with_legacy_peer(self, index));
+            let overruled = self.groups[index]
+                .peer_has_grant(self.context())
+                .then_some(ActivePlacement::Go { reason: StopReason::Outdated, to: None });
             let decided = overruled.or(old).or(is_undecided.then_some(ActivePlacement::Stay));
             decided.unwrap_or_else(|| placement::place_active(&self.groups[index], fitness, self))
         };
@@ -156,7 +140,7 @@ impl Cluster {
                 if matches!(reason, StopReason::FewerPings { .. } | StopReason::CutOff) {
                     self.groups[index].reach.note_move(deadtime, now);
                 }
-                let facts = self.stop_decision(index);
+                let facts = stop_decision(self, index);
                 let step = self.groups[index].release(&reason, to, now);
                 self.groups[index].explanation.decision = facts;
                 self.apply_step(index, step);
@@ -198,13 +182,13 @@ impl Cluster {
             self.sender.send_now();
         }
         let decision = match self.legacy_peer() {
-            Some(_) => self.acquire_with_legacy_peer(index, fitness),
+            Some(_) => legacy::acquire_with_legacy_peer(self, index, fitness),
             None => placement::place_standby(&self.groups[index], fitness, self),
         };
-        let left_alone = self.is_maintained(self.groups[index].settings.id);
+        let left_alone = self.maintenance.covers(self.groups[index].settings.id);
         let (decision, held_back) = match decision {
             wish @ StandbyPlacement::Want { .. } if left_alone => {
-                (StandbyPlacement::Leave, wish != StandbyPlacement::Leave && self.knows_all_peer_claims())
+                (StandbyPlacement::Leave, wish != StandbyPlacement::Leave && knows_all_peer_claims(&self.peers))
             }
             decision => (decision, false),
         };
@@ -217,7 +201,7 @@ impl Cluster {
             }
             StandbyPlacement::Leave => {
                 let because = || format!("failover is paused during maintenance (to end it: {EndMaintenance})");
-                match held_back.then(because).or_else(|| self.why_not_here(index, fitness)) {
+                match held_back.then(because).or_else(|| why_not_here(self, index, fitness)) {
                     Some(why) => self.log_refusal(index, why),
                     None => self.groups[index].explanation.refusal = None,
                 }
@@ -250,7 +234,7 @@ impl Cluster {
                     self.accept_reach(index);
                 }
                 let due = self.note_reach_of(index, &proof) || placement::failback_due(&self.groups[index], self);
-                let highest = self.highest_epoch(id);
+                let highest = highest_epoch(self.context(), id);
                 // Remember the silent peer, which may only be stalled. A legacy peer needs no tracking: it restarts
                 // itself after a partition.
                 let silent = proof
@@ -258,7 +242,7 @@ impl Cluster {
                     .and_then(|node| self.peers.get(node))
                     .filter(|p| p.incarnation.protocol != PeerProtocol::Heartbeat);
                 let silent = silent.map(|p| (p.name.clone(), p.incarnation.generation));
-                let facts = self.start_decision(index, &proof);
+                let facts = start_decision(self, index, &proof);
                 let hold = ActiveGroup { failback_pending: due && !sent, taken_from: silent, ..ActiveGroup::default() };
                 let step = self.groups[index].take(proof, highest, hold, now);
                 self.groups[index].explanation.decision = facts;
@@ -275,32 +259,6 @@ impl Cluster {
         }
     }
 
-    /// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
-    /// transient.
-    fn why_not_here(&self, index: usize, fitness: Fitness) -> Option<String> {
-        let awaits = self.groups[index].awaits_lead().or_else(|| self.why_replica_is_stale(index));
-        let own = match fitness {
-            Fitness::NoCarrier => self.groups[index]
-                .missing_interface
-                .as_deref()
-                .unwrap_or("no carrier on the interface of its service address on this node"),
-            Fitness::Failed => {
-                &format!("it failed on this node and will be retried later (fix it, then run `{Cleanup}`)")
-            }
-            Fitness::Unable => awaits.as_deref()?,
-            Fitness::Fit => return None,
-        };
-        let alone = self.incarnation.state == NodeState::Active
-            && !self.clock.stalls.draining
-            && self.is_nobody_else_able(index);
-        let listed = self.groups[index].settings.rank(&self.settings.me).is_some();
-        let there = || refusals::why_not_there(self, index);
-        // The message about a stale replica ends with a command, so it must come last.
-        let outdated = fitness == Fitness::Unable && self.is_replica_stale(index);
-        (alone && listed && !self.incarnation.is_leaving())
-            .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
-    }
-
     fn log_refusal(&mut self, index: usize, why: String) {
         let group = &mut self.groups[index];
         let now = self.clock.now;
@@ -311,10 +269,63 @@ impl Cluster {
             self.emit(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
         }
     }
+}
 
-    pub(crate) fn highest_epoch(&self, id: GroupId) -> u64 {
-        let said = self.peers.values().filter_map(|p| p.last_claim(id)).map(|c| c.epoch);
-        let heard = self.index_of(id).map(|index| self.groups[index].epochs.heard);
-        said.chain(heard).max().unwrap_or(0)
+/// Returns the fitness to announce in heartbeats.
+///
+/// This also reports `Unable` if a third node would block the start, because a group released to this node would
+/// then run nowhere.
+pub(crate) fn announced_fitness(cluster: &Cluster, index: usize) -> Fitness {
+    let fitness = cluster.fitness(index);
+    let id = cluster.groups[index].settings.id;
+    let keeps = |peer: &Peer| match peer.presence {
+        PeerPresence::Left => false,
+        PeerPresence::Alive { .. } => peer.is_legacy() || peer.is_blocked(id) || peer.hears_us(cluster) == Some(false),
+        _ if cluster.quorum.is_newcomer(cluster.context(), peer) => false,
+        PeerPresence::NeverHeard => true,
+        PeerPresence::Dead(_) => !cluster.quorum.judges_silence(cluster.context()),
+    };
+    let held =
+        !cluster.settings.is_pair() && cluster.groups[index].is_free() && cluster.peers.values().any(|p| p.holds(id));
+    let is_kept = cluster.quorum.is_isolated() || held && cluster.peers.values().any(keeps);
+    match fitness {
+        Fitness::Fit if is_kept || cluster.groups[index].is_suspended() => Fitness::Unable,
+        Fitness::Fit
+            if cluster.groups[index].hold().is_some() && cluster.network.was_cut_off_lately(&cluster.clock) =>
+        {
+            Fitness::NoCarrier
+        }
+        fitness => fitness,
     }
+}
+
+/// Explains why no node can run the group. Returns `None` if a peer may still take it, or if the cause is
+/// transient.
+fn why_not_here(cluster: &Cluster, index: usize, fitness: Fitness) -> Option<String> {
+    let awaits =
+        cluster.groups[index].awaits_lead().or_else(|| cluster.groups[index].why_replica_is_stale(cluster.context()));
+    let own = match fitness {
+        Fitness::NoCarrier => cluster.groups[index]
+            .missing_interface
+            .as_deref()
+            .unwrap_or("no carrier on the interface of its service address on this node"),
+        Fitness::Failed => &format!("it failed on this node and will be retried later (fix it, then run `{Cleanup}`)"),
+        Fitness::Unable => awaits.as_deref()?,
+        Fitness::Fit => return None,
+    };
+    let alone = cluster.incarnation.state == NodeState::Active
+        && !cluster.clock.stalls.draining
+        && cluster.is_nobody_else_able(index);
+    let listed = cluster.groups[index].settings.rank(&cluster.settings.me).is_some();
+    let there = || refusals::why_not_there(cluster, index);
+    // The message about a stale replica ends with a command, so it must come last.
+    let outdated = fitness == Fitness::Unable && cluster.groups[index].is_replica_stale(cluster.context());
+    (alone && listed && !cluster.incarnation.is_leaving())
+        .then(|| if outdated { format!("{}; {own}", there()) } else { format!("{own}, and {}", there()) })
+}
+
+pub(crate) fn highest_epoch(cx: RuleContext<'_>, id: GroupId) -> u64 {
+    let said = cx.peers.values().filter_map(|p| p.last_claim(id)).map(|c| c.epoch);
+    let heard = cx.index_of(id).map(|index| cx.groups[index].epochs.heard);
+    said.chain(heard).max().unwrap_or(0)
 }

@@ -4,7 +4,7 @@
 //! (decision 45).
 
 use super::state::Suspension;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement::ActivePlacement;
 use crate::group::{Interruption, ManagedGroup, StopReason};
 use std::time::Duration;
@@ -27,17 +27,6 @@ impl Interruption {
 }
 
 impl Cluster {
-    /// Only a group with addresses that Systole adds itself can run without them.
-    pub(crate) fn can_suspend(&self, group: &ManagedGroup) -> bool {
-        self.is_contestable(group)
-            && group.settings.probe == ArpProbeMode::On
-            && group.hold().is_some_and(|hold| hold.up && hold.deferred_failure.is_none())
-            && group.job.is_none()
-            && self.partner().is_some_and(|peer| peer.claim(group.settings.id).is_some())
-            && self.incarnation.hands.up
-            && !self.is_maintained(group.settings.id)
-    }
-
     /// Suspends a group after an interruption that is over already.
     pub(crate) fn suspend_briefly(&mut self, index: usize, cause: Interruption) {
         self.suspend(index, cause, self.clock.now + CONFIRMED_WITHIN);
@@ -71,14 +60,14 @@ impl Cluster {
             ActivePlacement::Go { reason: StopReason::NoCarrier, .. } => decision,
             ActivePlacement::Go { reason, .. } if reason.is_loss() || self.incarnation.is_leaving() => stop,
             _ if self.clock.stalls.draining => ActivePlacement::Stay,
-            _ if fitness != Fitness::NoCarrier && self.is_confirmed(group, suspension) => {
+            _ if fitness != Fitness::NoCarrier && group.may_resume(self, suspension) => {
                 if let Some(hold) = self.groups[index].hold_mut() {
                     hold.suspension = None;
                 }
                 self.suspension_changed(index);
                 decision
             }
-            _ if fitness != Fitness::NoCarrier && self.may_port_be_blocked() => {
+            _ if fitness != Fitness::NoCarrier && self.network.may_port_be_blocked(self.context()) => {
                 let until = suspension.until.max(self.clock.now + CONFIRMED_WITHIN + self.keepalive());
                 let prolonged = Some(Suspension { until, ..suspension });
                 if let Some(hold) = self.groups[index].hold_mut() {
@@ -89,17 +78,6 @@ impl Cluster {
             _ if self.clock.due(suspension.until) => stop,
             _ => ActivePlacement::Stay,
         }
-    }
-
-    /// Returns whether the group may resume. A peer that has acknowledged our claim and has none of the addresses
-    /// cannot start the group without declaring us dead again.
-    fn is_confirmed(&self, group: &ManagedGroup, suspension: Suspension) -> bool {
-        let Some(peer) = self.partner().filter(|peer| peer.claim(group.settings.id).is_some()) else { return false };
-        let woke = self.clock.stalls.woke.map(|(_, first)| first).unwrap_or_default();
-        self.has_acknowledged(peer, suspension.first_after.max(woke))
-            && !peer.has_pending_incarnation()
-            && self.has_lease()
-            && self.has_removed_addresses(peer, group)
     }
 
     fn suspension_changed(&mut self, index: usize) {
@@ -114,5 +92,31 @@ impl Cluster {
         let withheld =
             self.groups.iter().filter(|group| group.is_suspended() || self.quorum.withholds(group.settings.id));
         self.outbox.push(Output::Withhold { groups: withheld.map(|group| group.settings.id).collect() });
+    }
+}
+
+impl ManagedGroup {
+    /// Only a group with addresses that Systole adds itself can run without them.
+    pub(crate) fn can_suspend(&self, cx: RuleContext<'_>) -> bool {
+        self.is_contestable(cx.settings)
+            && self.settings.probe == ArpProbeMode::On
+            && self.hold().is_some_and(|hold| hold.up && hold.deferred_failure.is_none())
+            && self.job.is_none()
+            && cx.partner().is_some_and(|peer| peer.claim(self.settings.id).is_some())
+            && cx.incarnation.hands.up
+            && !cx.maintenance.covers(self.settings.id)
+    }
+
+    /// Returns whether the group may resume. A peer that has acknowledged our claim and has none of the addresses
+    /// cannot start the group without declaring us dead again.
+    fn may_resume(&self, cluster: &Cluster, suspension: Suspension) -> bool {
+        let Some(peer) = cluster.context().partner().filter(|peer| peer.claim(self.settings.id).is_some()) else {
+            return false;
+        };
+        let woke = cluster.clock.stalls.woke.map(|(_, first)| first).unwrap_or_default();
+        peer.has_acknowledged(cluster.context(), suspension.first_after.max(woke))
+            && !peer.has_pending_incarnation()
+            && cluster.quorum.has_lease(cluster.context())
+            && peer.has_removed_addresses(&cluster.clock, self)
     }
 }

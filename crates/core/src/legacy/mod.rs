@@ -11,23 +11,39 @@ mod protocol;
 mod receive;
 mod standby;
 
-pub(crate) use halves::ResourceHalves;
-#[cfg(test)]
-use standby::HandoverRefusal;
-pub(crate) use standby::{HandoverStep, LegacyHandover};
-
 use crate::clock::CoreClock;
+pub(crate) use halves::ResourceHalves;
+pub(crate) use protocol::{
+    acquire_with_legacy_peer, check_legacy_consent, held_now, is_ours, keep_with_legacy_peer, legacy_peer_holds,
+};
 use serde::{Deserialize, Serialize};
+pub(crate) use standby::HandoverRefusal;
+use standby::{HandoverStep, LegacyHandover};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use systole_types::api::output::StandbyStep;
 use systole_types::message::{LegacyGroupSet, MessageBody};
-use systole_types::names::{Generation, GroupId, Sequence};
+use systole_types::names::{Generation, GroupId, NodeName, Sequence};
 use systole_types::time::Moment;
 
 /// How long Heartbeat waits before it takes unclaimed groups, and for the answer to a standby request.
 pub(crate) const LEGACY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many times `starting` is repeated while the peer holds this node's home groups.
 const STARTING_REPEATS: u8 = 3;
+
+/// An output that the protocol asks the cluster to produce.
+#[derive(Debug)]
+pub(crate) enum LegacyAction {
+    /// Send a message to all nodes.
+    Send(MessageBody),
+    SendTo(NodeName, MessageBody),
+    /// Tell the peer's ipfail how many ping nodes this node reaches.
+    SendPingCount,
+    /// Report a step of a handover from this node to the peer.
+    ReportOwnStandby(LegacyGroupSet, StandbyStep),
+    /// Report a step of a handover from the peer to this node.
+    ReportPeerStandby(LegacyGroupSet, StandbyStep),
+}
 
 /// This node's progress in joining a legacy peer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,90 +1,99 @@
 //! Handles resource messages from a legacy peer. See protocol.rs for the steps that wait for groups or timers.
 
 use crate::cluster::Cluster;
-use crate::legacy::{HandoverStep, JoinPhase, LegacyState, ResourceHalves, ResourceReport};
-use systole_types::api::output::{Event, StandbyStep};
+use crate::legacy::ipfail::answer_client;
+use crate::legacy::protocol::{legacy_recovery_deadline, taken_halves};
+use crate::legacy::{HandoverStep, JoinPhase, LegacyAction, LegacyState, ResourceHalves, ResourceReport};
+use systole_types::api::output::StandbyStep;
 use systole_types::message::{LegacyGroupSet, MessageBody};
 use systole_types::names::{NodeName, Sequence};
 use systole_types::settings::Failback;
 
-impl Cluster {
-    /// Handles a legacy message that has passed the replay checks. Ignored if the sender runs Systole.
-    pub(crate) fn on_legacy_message(&mut self, from: &NodeName, at: Sequence, body: MessageBody) {
-        if self.legacy_peer() != Some(from) || self.incarnation.is_leaving() {
-            return;
-        }
-        let life = self.peers.get(from).and_then(|p| p.incarnation.generation);
-        let Some(mut old) = self.legacy.take() else { return };
-        old.observe_incarnation(life, self.legacy_recovery_deadline(), self.taken_halves());
-        self.compare_modes(from, &body);
-        match (self.settings.failback, body) {
-            (_, MessageBody::QueryClient { client, asker }) => self.answer_client(from, client, asker),
+impl LegacyState {
+    /// Handles a message from the peer, whose sequence number is `at`.
+    pub(crate) fn on_message(
+        &mut self,
+        cluster: &Cluster,
+        from: &NodeName,
+        at: Sequence,
+        body: MessageBody,
+        actions: &mut Vec<LegacyAction>,
+    ) {
+        let generation = cluster.peers.get(from).and_then(|peer| peer.incarnation.generation);
+        self.observe_incarnation(
+            generation,
+            legacy_recovery_deadline(cluster.context()),
+            taken_halves(cluster.context()),
+        );
+        match (cluster.settings.failback, body) {
+            (_, MessageBody::QueryClient { client, asker }) => {
+                answer_client(&cluster.settings, from, client, asker, actions)
+            }
             (_, MessageBody::RespondClient { .. }) => {}
-            (Failback::Legacy, body) => self.on_legacy_group_message(&mut old, from, body),
-            (_, MessageBody::Starting) => self.on_legacy_starting(&mut old),
+            (Failback::Legacy, body) => self.on_legacy_group_message(&cluster.groups, from, body),
+            (_, MessageBody::Starting) => self.on_legacy_starting(cluster, actions),
             (_, MessageBody::Resource { hold, full, stable, info }) => {
                 let leaving = info.as_deref() == Some("shutdown");
-                self.on_resource_report(&mut old, at, &ResourceReport { hold, full, stable, leaving });
+                self.on_resource_report(cluster, at, &ResourceReport { hold, full, stable, leaving }, actions);
             }
-            (_, MessageBody::AskResources { hold, info }) => self.on_standby_message(&mut old, hold, &info),
+            (_, MessageBody::AskResources { hold, info }) => self.on_standby_message(cluster, hold, &info, actions),
             (_, MessageBody::Takeover { hold }) => {
                 let halves = ResourceHalves::from_peer_view(hold);
-                self.offer(&mut old, halves);
+                self.offer_unblocked(cluster.context(), halves, actions);
             }
-            (_, MessageBody::PingCount { count }) => self.compare_pings(&mut old, from, count),
-            (_, MessageBody::YouAreDead) => old.poor_since = old.poor_since.or(Some(self.clock.now)),
-            (_, MessageBody::AbortGiveup) => old.poor_since = None,
+            (_, MessageBody::PingCount { count }) => self.compare_pings(cluster.context(), from, count, actions),
+            (_, MessageBody::YouAreDead) => self.poor_since = self.poor_since.or(Some(cluster.clock.now)),
+            (_, MessageBody::AbortGiveup) => self.poor_since = None,
             _ => {}
         }
-        self.legacy = Some(old);
     }
 
-    /// Reports a configuration mismatch if only one node has `auto_failback legacy`, since each would ignore the
-    /// other's messages.
-    fn compare_modes(&mut self, from: &NodeName, body: &MessageBody) {
-        let legacy = self.settings.failback == Failback::Legacy;
-        let differs = match body {
-            MessageBody::Starting | MessageBody::Resource { .. } | MessageBody::AskResources { .. } => legacy,
-            MessageBody::IpRequest { .. } => !legacy,
-            _ => false,
-        };
-        let Some(peer) = self.peers.get_mut(from).filter(|p| differs && !p.incarnation.config_differs) else { return };
-        peer.incarnation.config_differs = true;
-        self.emit(Event::ConfigurationDiffers { node: from.clone() });
+    fn on_legacy_starting(&mut self, cluster: &Cluster, actions: &mut Vec<LegacyAction>) {
+        self.stable = false;
+        self.send_resource_report(cluster, None, actions);
     }
 
-    fn on_legacy_starting(&mut self, old: &mut LegacyState) {
-        old.stable = false;
-        self.send_resource_report(old, None);
-    }
-
-    fn on_resource_report(&mut self, old: &mut LegacyState, at: Sequence, report: &ResourceReport) {
-        let now = self.clock.now;
-        if !old.apply_report(at, report, now) {
+    fn on_resource_report(
+        &mut self,
+        cluster: &Cluster,
+        at: Sequence,
+        report: &ResourceReport,
+        actions: &mut Vec<LegacyAction>,
+    ) {
+        let now = cluster.clock.now;
+        if !self.apply_report(at, report, now) {
             return;
         }
-        if matches!(old.phase, JoinPhase::Starting { .. } | JoinPhase::Received { .. }) {
-            self.become_stable(old);
+        if matches!(self.phase, JoinPhase::Starting { .. } | JoinPhase::Received { .. }) {
+            self.become_stable(cluster, actions);
         } else {
-            self.send_resource_report(old, None);
+            self.send_resource_report(cluster, None, actions);
         }
     }
 
-    fn on_standby_message(&mut self, old: &mut LegacyState, hold: LegacyGroupSet, info: &str) {
+    fn on_standby_message(
+        &mut self,
+        cluster: &Cluster,
+        hold: LegacyGroupSet,
+        info: &str,
+        actions: &mut Vec<LegacyAction>,
+    ) {
         let halves = ResourceHalves::from_peer_view(hold);
         match info {
-            "me" => old.offered(halves, self.clock.now),
+            "me" => self.offered(halves, cluster.clock.now),
             "other" => {
-                if let Some(halves) = old.accepted() {
-                    self.send_resource_report(old, Some("standby"));
-                    self.emit_standby_event(halves.to_own_view(), StandbyStep::Agreed, false);
+                if let Some(halves) = self.accepted() {
+                    self.send_resource_report(cluster, Some("standby"), actions);
+                    actions.push(LegacyAction::ReportOwnStandby(halves.to_own_view(), StandbyStep::Agreed));
                 }
             }
-            "done" => match old.done() {
-                Some(HandoverStep::Acquire(_)) => self.emit_standby_event(hold, StandbyStep::Acquiring, true),
+            "done" => match self.done() {
+                Some(HandoverStep::Acquire(_)) => {
+                    actions.push(LegacyAction::ReportPeerStandby(hold, StandbyStep::Acquiring))
+                }
                 Some(HandoverStep::Completed(halves)) => {
-                    self.send_resource_report(old, None);
-                    self.emit_standby_event(halves.to_own_view(), StandbyStep::Completed, false);
+                    self.send_resource_report(cluster, None, actions);
+                    actions.push(LegacyAction::ReportOwnStandby(halves.to_own_view(), StandbyStep::Completed));
                 }
                 None => {}
             },

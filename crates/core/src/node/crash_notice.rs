@@ -29,28 +29,28 @@ impl Cluster {
         let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
         let first = self.sender.last_sequence.0.saturating_add(AHEAD);
         let numbers = (0..).map(|step| Sequence(first.saturating_add(step)));
-        let bodies = (0..goodbyes).flat_map(|_| [self.last_status(), MessageBody::ShutDone]);
+        let bodies = (0..goodbyes).flat_map(|_| [last_status(self), MessageBody::ShutDone]);
         numbers.zip(bodies).map(|(number, body)| self.message(None, Some(number), body)).collect()
     }
 
     /// The number of messages after which the crash notice must be rebuilt.
     pub const CRASH_NOTICE_VALID_FOR: u64 = AHEAD / 4;
+}
 
-    fn last_status(&self) -> MessageBody {
-        let mut claims: Vec<_> = self.groups.iter().map(|g| g.claim(Fitness::Unable)).collect();
-        for claim in claims.iter_mut().filter(|claim| claim.state != ClaimState::Idle) {
-            // Mark running groups as failed, so that a node in a crash loop does not get them back each time.
-            if claim.state.runs() {
-                claim.fitness = Fitness::Failed;
-            }
-            claim.state = ClaimState::Idle;
-            claim.to = None;
+fn last_status(cluster: &Cluster) -> MessageBody {
+    let mut claims: Vec<_> = cluster.groups.iter().map(|g| g.claim(Fitness::Unable)).collect();
+    for claim in claims.iter_mut().filter(|claim| claim.state != ClaimState::Idle) {
+        // Mark running groups as failed, so that a node in a crash loop does not get them back each time.
+        if claim.state.runs() {
+            claim.fitness = Fitness::Failed;
         }
-        MessageBody::Status {
-            state: self.incarnation.state,
-            deadtime_ms: Some(ms(self.deadtime())),
-            flow_control: true,
-            beat: Some(std::sync::Arc::new(Beat { leaving: true, claims, ..self.beat() })),
-        }
+        claim.state = ClaimState::Idle;
+        claim.to = None;
+    }
+    MessageBody::Status {
+        state: cluster.incarnation.state,
+        deadtime_ms: Some(ms(cluster.deadtime())),
+        flow_control: true,
+        beat: Some(std::sync::Arc::new(Beat { leaving: true, claims, ..cluster.beat() })),
     }
 }

@@ -4,6 +4,7 @@ use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
 use crate::node::{LifecycleStage, progress};
 use crate::peer::PeerPresence;
+use crate::replica;
 use std::time::Duration;
 use systole_types::api::job::WarmState;
 use systole_types::api::output::{Event, Output};
@@ -29,10 +30,14 @@ impl Cluster {
     pub(crate) fn finish_shutdown(&mut self) {
         let waiting =
             |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Stopping);
-        let busy = |g: &ManagedGroup| waiting(g.claim_state()) || !Cluster::is_cold(g);
+        let busy = |g: &ManagedGroup| waiting(g.claim_state()) || !g.is_cold();
         let (left, others): (Vec<&ManagedGroup>, Vec<&ManagedGroup>) =
-            self.groups.iter().filter(|g| busy(g)).partition(|g| self.is_maintained(g.settings.id));
-        let waits = || !others.is_empty() || self.is_promising() || left.is_empty() && self.is_handing_over();
+            self.groups.iter().filter(|g| busy(g)).partition(|g| self.maintenance.covers(g.settings.id));
+        let waits = || {
+            !others.is_empty()
+                || self.quorum.is_promising(self.context())
+                || left.is_empty() && replica::is_handing_over(self.context())
+        };
         if !self.incarnation.is_leaving() || self.incarnation.has_ended() || waits() {
             return;
         }

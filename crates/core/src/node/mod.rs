@@ -29,4 +29,5 @@ pub(crate) use pings::PingNodes;
 pub(crate) use retransmit::RetransmitResponse;
 pub(crate) use sender::HeartbeatSender;
 pub(crate) use sending::FAST_INTERVAL;
+pub(crate) use sending::{changes_beat, fast_interval};
 pub(crate) use stalls::StallHistory;

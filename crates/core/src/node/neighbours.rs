@@ -3,9 +3,10 @@
 //! Both nodes probe the neighbours on that network, above all the router, and compare their results. So a dead router
 //! or a sleeping client causes no move.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::ManagedGroup;
 use crate::group::reachability::{OutsideHostKind, ReachComparison};
+use crate::node::{HeartbeatSender, LocalNetwork};
 use crate::peer::Peer;
 use systole_types::api::network::{ExternalHost, NetworkRequest};
 use systole_types::api::output::Output;
@@ -16,10 +17,10 @@ use systole_types::status::LinkPartition;
 impl Cluster {
     /// Starts or stops the neighbour probes on each network where either node misses the other's heartbeats.
     pub(crate) fn update_neighbour_probes(&mut self) {
-        let looks = if self.is_checking_connectivity() {
-            self.service_links().map(|link| link.0.as_ref().to_owned()).collect()
+        let looks = if self.network.is_checking_connectivity() {
+            service_links(self.context()).map(|link| link.0.as_ref().to_owned()).collect()
         } else {
-            self.doubtful_networks()
+            self.network.doubtful_networks(self.context())
         };
         if looks != self.network.outside.interfaces {
             self.network.outside.hosts.retain(|interface| looks.contains(interface));
@@ -29,66 +30,66 @@ impl Cluster {
             self.outbox.push(Output::Question(NetworkRequest::LookOutside { interfaces: looks }));
         }
     }
+}
 
+impl LocalNetwork {
     /// Returns the interfaces on which to probe neighbours. There are none if ping nodes do that job, or with a legacy
     /// peer.
-    fn doubtful_networks(&self) -> Vec<String> {
-        let alone = self.settings.outside && self.settings.pings.is_empty() && self.incarnation.hands.up;
-        let peer = self.partner().filter(|peer| alone && peer.incarnation.beat.is_some());
+    fn doubtful_networks(&self, cx: RuleContext<'_>) -> Vec<String> {
+        let alone = cx.settings.outside && cx.settings.pings.is_empty() && cx.incarnation.hands.up;
+        let peer = cx.partner().filter(|peer| alone && peer.incarnation.beat.is_some());
         let Some(peer) = peer.filter(|peer| peer.is_alive() && peer.restart.is_none() && !peer.is_leaving()) else {
             return Vec::new();
         };
-        let doubtful = |link: &&LinkName| peer.misses_us() && self.network.works(link) || self.misses_on(peer, link);
-        self.service_links().filter(doubtful).map(|link| link.0.as_ref().to_owned()).collect()
-    }
-
-    /// The links whose interface has a service address.
-    pub(super) fn service_links(&self) -> impl Iterator<Item = &LinkName> {
-        self.settings.links.iter().filter(|link| {
-            self.groups.iter().any(|group| group.settings.interfaces.iter().any(|interface| **interface == *link.0))
-        })
+        let doubtful = |link: &&LinkName| peer.misses_us() && self.works(link) || self.misses_on(cx, peer, link);
+        service_links(cx).filter(doubtful).map(|link| link.0.as_ref().to_owned()).collect()
     }
 
     /// Returns whether the peer's heartbeats are missing on `link` but arrive on another one.
-    fn misses_on(&self, peer: &Peer, link: &LinkName) -> bool {
-        let late = self.settings.timing.suspicion_timeout();
-        let silent = |silence: &crate::peer::SilenceTimer| self.clock.due(silence.reaches(late));
-        self.network.works(link)
+    fn misses_on(&self, cx: RuleContext<'_>, peer: &Peer, link: &LinkName) -> bool {
+        let late = cx.settings.timing.suspicion_timeout();
+        let silent = |silence: &crate::peer::SilenceTimer| cx.clock.due(silence.reaches(late));
+        self.works(link)
             && peer.links.states.get(link).is_some_and(|sight| silent(&sight.silence))
             && !silent(&peer.heard.silence)
     }
 
-    pub(crate) fn on_neighbour_results(&mut self, interface: String, hosts: Vec<ExternalHost>) {
-        if !self.network.outside.interfaces.contains(&interface) {
+    pub(crate) fn on_neighbour_results(
+        &mut self,
+        interface: String,
+        hosts: Vec<ExternalHost>,
+        sender: &mut HeartbeatSender,
+    ) {
+        if !self.outside.interfaces.contains(&interface) {
             return;
         }
         let answers = |hosts: &[ExternalHost]| hosts.iter().map(|host| (host.id, host.answers)).collect::<Vec<_>>();
-        let before = self.network.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
+        let before = self.outside.hosts.insert(interface, hosts.clone()).unwrap_or_default();
         // Send changed results immediately: the peer's placement depends on them.
         if answers(&before) != answers(&hosts) {
-            self.sender.send_now();
+            sender.send_now();
         }
     }
 
     /// Returns the results of the neighbour probes for our heartbeat.
-    pub(crate) fn neighbour_report(&self) -> Option<NeighbourReport> {
-        if self.network.outside.interfaces.is_empty() || self.is_checking_connectivity() {
+    pub(super) fn neighbour_report(&self, cx: RuleContext<'_>) -> Option<NeighbourReport> {
+        if self.outside.interfaces.is_empty() || self.is_checking_connectivity() {
             return None;
         }
-        let peer = self.partner()?;
-        let misses = self.settings.links.iter().any(|link| self.misses_on(peer, link));
-        let seen = self.network.outside.seen().map(|host| NeighbourResult { id: host.id, answers: host.answers });
+        let peer = cx.partner()?;
+        let misses = cx.settings.links.iter().any(|link| self.misses_on(cx, peer, link));
+        let seen = self.outside.seen().map(|host| NeighbourResult { id: host.id, answers: host.answers });
         Some(NeighbourReport { misses, seen: seen.collect() })
     }
 
     /// Returns the network on which heartbeats fail, and which node reaches neighbours there, for `status`.
-    pub(crate) fn link_partition(&self, peer: &Peer) -> Option<LinkPartition> {
+    pub(super) fn link_partition(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<LinkPartition> {
         if self.is_checking_connectivity() {
             return None;
         }
-        let missed = |link: &&LinkName| self.network.outside.interfaces.iter().any(|interface| **interface == *link.0);
-        let link = self.settings.links.iter().find(missed)?.clone();
-        let group = self.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
+        let missed = |link: &&LinkName| self.outside.interfaces.iter().any(|interface| **interface == *link.0);
+        let link = cx.settings.links.iter().find(missed)?.clone();
+        let group = cx.groups.iter().find(|group| group.settings.interfaces.iter().any(|i| **i == *link.0))?;
         let answered = self
             .compare_neighbours(peer, group)
             .map(|reach_comparison| (reach_comparison.ours > 0, reach_comparison.theirs > 0));
@@ -96,13 +97,13 @@ impl Cluster {
     }
 
     /// Returns whether this node reaches neighbours on the group's network and the peer does not.
-    pub(crate) fn is_peer_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
+    pub(super) fn is_peer_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
         self.compare_neighbours(peer, group)
             .is_some_and(|reach_comparison| reach_comparison.ours > reach_comparison.theirs)
     }
 
     /// Returns whether the peer reaches neighbours on the group's network and this node does not.
-    pub(crate) fn is_local_node_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
+    pub(super) fn is_local_node_cut_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
         self.compare_neighbours(peer, group)
             .is_some_and(|reach_comparison| reach_comparison.theirs > reach_comparison.ours)
     }
@@ -117,7 +118,7 @@ impl Cluster {
         let theirs = &peer.incarnation.beat.as_ref()?.neighbours.as_ref()?.seen;
         let on_its_networks =
             |(interface, _): &(&String, &Vec<ExternalHost>)| group.settings.interfaces.contains(interface);
-        let ours = self.network.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
+        let ours = self.outside.hosts.iter().filter(on_its_networks).flat_map(|(_, hosts)| hosts);
         let known = ours.filter_map(|host| Some((host, theirs.iter().find(|seen| seen.id == host.id)?.answers)));
         let mut routers = None;
         let mut neighbours = None;
@@ -132,4 +133,11 @@ impl Cluster {
         let answered = routers.filter(|reach_comparison| reach_comparison.ours + reach_comparison.theirs > 0);
         answered.or(neighbours.map(reach_comparison(OutsideHostKind::Neighbours))).or(routers)
     }
+}
+
+/// The links whose interface has a service address.
+pub(super) fn service_links(cx: RuleContext<'_>) -> impl Iterator<Item = &LinkName> {
+    cx.settings.links.iter().filter(|link| {
+        cx.groups.iter().any(|group| group.settings.interfaces.iter().any(|interface| **interface == *link.0))
+    })
 }

@@ -138,12 +138,16 @@ fn here(cluster: &Cluster, index: usize) -> MoveProgress {
         (_, ClaimState::Want) if cluster.is_blocked_by_arp_reply(index) => {
             MoveProgress::Failed(address_in_use(cluster, index))
         }
-        (_, ClaimState::Want) if let Some(doubt) = cluster.vote_refused() => MoveProgress::Failed(doubt.to_string()),
+        (_, ClaimState::Want) if let Some(doubt) = cluster.quorum.vote_refused(cluster.context()) => {
+            MoveProgress::Failed(doubt.to_string())
+        }
         (_, ClaimState::Want) if let Some(doubt) = lasting_blocker(cluster, index) => {
             MoveProgress::Failed(doubt.to_string())
         }
-        _ if let Some(why) = cluster.why_replica_is_stale(index) => MoveProgress::Failed(why),
-        _ if let Some(blocker) = cluster.switchover_blocker(index) => MoveProgress::Failed(replica_not_ready(blocker)),
+        _ if let Some(why) = cluster.groups[index].why_replica_is_stale(cluster.context()) => MoveProgress::Failed(why),
+        _ if let Some(blocker) = cluster.groups[index].switchover_blocker(cluster.context()) => {
+            MoveProgress::Failed(replica_not_ready(blocker))
+        }
         _ if cluster.legacy_peer().is_some() && !heartbeat::may_come(cluster, index) => {
             MoveProgress::Failed("the peer did not release the group (see its log); nothing has changed".into())
         }
@@ -175,7 +179,7 @@ fn lasting_blocker(cluster: &Cluster, index: usize) -> Option<StartBlocker> {
         }
         doubt @ StartBlocker::NeedsLease { .. } => Some(doubt),
         StartBlocker::Held { by } | StartBlocker::NotConfirmed { by } | StartBlocker::WantedBy { by } if waited => {
-            let is_deaf = |peer: &Peer| cluster.known_to_hear_us(peer) == Some(false);
+            let is_deaf = |peer: &Peer| peer.known_to_hear_us(cluster) == Some(false);
             cluster.peers.get(&by).is_some_and(is_deaf).then_some(StartBlocker::Deaf { node: by })
         }
         _ => None,

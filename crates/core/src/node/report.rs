@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use crate::{group, legacy, replica};
 use systole_types::api::network::{ArpProbeProgress, ArpProbeResult};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
@@ -33,8 +34,8 @@ pub(crate) fn status(cluster: &Cluster) -> ClusterStatus {
             .collect(),
         pings: cluster.settings.pings.iter().filter_map(|n| cluster.pings.status(n, cluster.clock.now)).collect(),
         groups: (0..cluster.groups.len()).filter_map(|i| group(cluster, i)).collect(),
-        maintenance: cluster.maintenance_status(),
-        quorum: cluster.quorum_status(),
+        maintenance: cluster.maintenance.status(cluster.context()),
+        quorum: cluster.quorum.status(cluster.context()),
         safeguards: Vec::new(),
     }
 }
@@ -80,10 +81,10 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
             PeerProtocol::Unknown => None,
             dialect => Some(dialect == PeerProtocol::Claims),
         },
-        hears_us: cluster.known_to_hear_us(peer),
+        hears_us: peer.known_to_hear_us(cluster),
         same_configuration: beat.map(|b| cluster.settings.matches_digest(b.configuration)),
-        problems: cluster.peer_conditions(peer),
-        apart: cluster.link_partition(peer),
+        problems: peer.conditions(cluster),
+        apart: cluster.network.link_partition(cluster.context(), peer),
         last_beat_ms: peer.heard.last.map(|at| ms(cluster.clock.now.since(at))),
         links: cluster.settings.links.iter().filter_map(link).collect(),
         silence: Some(silence(cluster, peer)),
@@ -97,7 +98,7 @@ fn peer(cluster: &Cluster, peer: &Peer) -> NodeStatus {
 fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
     let timing = cluster.settings.timing;
     let observed = peer.gaps.observed();
-    let early = cluster.fast_timeout(peer);
+    let early = peer.fast_timeout(cluster);
     SilenceStatus {
         verdict_ms: ms(early.map_or(peer.failure_timeout(timing.deadtime()), |early| early.after)),
         verdict: early.map_or_else(|why| why, |early| early.verdict),
@@ -107,7 +108,7 @@ fn silence(cluster: &Cluster, peer: &Peer) -> SilenceStatus {
         near_misses: peer.gaps.near_misses,
         own_stalls: cluster.clock.stalls.count,
         worst_stall_ms: ms(cluster.clock.stalls.longest),
-        host_probe: cluster.host_probe_status(peer),
+        host_probe: peer.host_probe_status(cluster),
         better_deadtime_ms: timing.better_deadtime(observed).map(ms),
     }
 }
@@ -117,7 +118,7 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
     let id = group.settings.id;
     // A node that is stopping or inspecting the group blocks other starts, but is not listed as active.
     let owns = |state: ClaimState| matches!(state, ClaimState::Starting | ClaimState::Running | ClaimState::Blocked);
-    let by_word = |p: &Peer| cluster.legacy_peer() == Some(&p.name) && cluster.legacy_peer_holds(index);
+    let by_word = |p: &Peer| cluster.legacy_peer() == Some(&p.name) && legacy::legacy_peer_holds(cluster, index);
     let theirs = cluster.peers.values().filter(|p| p.claim(id).is_some_and(|c| owns(c.state)) || by_word(p));
     let ours = owns(group.claim_state()).then(|| cluster.settings.me.clone());
     let owners: Vec<NodeName> = ours.into_iter().chain(theirs.map(|p| p.name.clone())).collect();
@@ -154,11 +155,11 @@ fn group(cluster: &Cluster, index: usize) -> Option<GroupStatus> {
         here: group.claim_state(),
         fitness: cluster.fitness(index),
         since_ms: ms(cluster.clock.now.since(group.explanation.since)),
-        why: cluster.explain_state(index),
+        why: group::explain_state(cluster.context(), index),
         blocked_on: cluster.peers.values().filter(|p| p.is_blocked(id)).map(|p| p.name.clone()).collect(),
-        warm: cluster.warm_status(index),
+        warm: group::warm_status(cluster.context(), index),
         follows: group.follow_status(),
-        replica: cluster.replica_status(index),
+        replica: replica::replica_status(cluster, index),
         left_failed: group.hold().and_then(|hold| hold.deferred_failure.as_ref()).map(|failing| failing.why.clone()),
     })
 }

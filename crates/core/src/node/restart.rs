@@ -3,11 +3,11 @@
 //! The node announces when it will be back, and exits once every live peer has confirmed that it waits. This module
 //! implements both sides. See group/leftovers.rs for how the next daemon adopts the groups.
 
-use crate::cluster::Cluster;
-use crate::node::LifecycleStage;
-use crate::node::progress;
-use crate::node::requests::PendingRestart;
-use crate::peer::{AnnouncedRestart, Peer, PeerProtocol};
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, RuleContext};
+use crate::node::requests::{OperatorRequests, PendingRestart};
+use crate::node::{LifecycleStage, progress};
+use crate::peer::{AnnouncedRestart, Peer, PeerProtocol, Peers};
 use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{ShowStatus, Standby, StopAndStart};
 use systole_types::api::input::{ClusterResponse, RequestId};
@@ -16,8 +16,7 @@ use systole_types::api::output::{Event, Output};
 use systole_types::message::beat::{ClaimState, RestartWait};
 use systole_types::names::{NodeName, Sequence};
 use systole_types::settings::timing::EXPIRED_WITHIN;
-use systole_types::time::Moment;
-use systole_types::time::{ms, ms32};
+use systole_types::time::{Moment, ms, ms32};
 
 /// The longest wait for a restarting peer, whatever it announces. If its host dies meanwhile, the outage lasts this
 /// long.
@@ -55,7 +54,7 @@ pub(crate) fn begin(cluster: &mut Cluster, id: RequestId, within_ms: Option<u64>
         return Some(ClusterResponse::Refused { why });
     }
     let before = cluster.requests.restart.is_some().then(|| "a restart of this node is already in progress".to_owned());
-    if let Some(why) = before.or_else(|| cluster.restart_blocker()) {
+    if let Some(why) = before.or_else(|| restart_blocker(cluster.context())) {
         return Some(ClusterResponse::Refused { why });
     }
     let living = cluster.peers.values().filter(|p| p.is_alive()).map(|p| p.name.clone()).collect();
@@ -65,62 +64,13 @@ pub(crate) fn begin(cluster: &mut Cluster, id: RequestId, within_ms: Option<u64>
 }
 
 impl Cluster {
-    /// Returns why the daemon cannot exit and leave its services running.
-    fn restart_blocker(&self) -> Option<String> {
-        if self.incarnation.is_leaving() {
-            return Some("this node is shutting down".into());
-        }
-        if !self.incarnation.hands.up {
-            return Some("the daemon is not ready to manage resources; try again in a moment".into());
-        }
-        let busy = |s: ClaimState| matches!(s, ClaimState::Starting | ClaimState::Stopping);
-        if let Some(group) = self.groups.iter().find(|g| busy(g.claim_state()) || g.job.is_some()) {
-            let label = group.settings.label();
-            return Some(format!("{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"));
-        }
-        // Without an expiring address, nothing would take the group out of service here if the daemon did not come
-        // back.
-        let bare = |g: &systole_types::settings::GroupSettings| g.interfaces.is_empty() && g.probe == ArpProbeMode::Off;
-        if let Some(group) = self.groups.iter().find(|g| g.claim_state().is_held() && bare(&g.settings)) {
-            let label = group.settings.label();
-            return Some(format!(
-                "{label} has no service address that expires, so it would run on two nodes if this daemon did \
-                 not come back; move it to another node first: {Standby}"
-            ));
-        }
-        let unheard = self.peers.values().find(|p| !p.is_alive());
-        let unasked = self.groups.iter().find(|g| g.claim_state().is_held() && g.settings.probe == ArpProbeMode::Off);
-        if let (Some(peer), Some(group)) = (unheard, unasked) {
-            let name = &peer.name;
-            let label = group.settings.label();
-            return Some(format!(
-                "{name} is unreachable, and with `#@ probe off` the restarted daemon cannot check whether \
-                 {name} runs {label}: it would stop the group and wait for initdead. To accept that outage, \
-                 run: {StopAndStart}"
-            ));
-        }
-        self.peers.values().filter(|p| p.is_alive()).find_map(|peer| {
-            let name = &peer.name;
-            if peer.incarnation.protocol == PeerProtocol::Heartbeat {
-                Some(format!(
-                    "{name} runs legacy Heartbeat, which cannot wait for a restart and would take over after \
-                     deadtime"
-                ))
-            } else if peer.restart.is_some() {
-                Some(format!("{name} is being restarted; wait until it is back"))
-            } else {
-                None
-            }
-        })
-    }
-
     /// Exits once all peers have confirmed the restart. Cancels it on a timeout, or if a group begins to move.
     pub(crate) fn reconcile_restart(&mut self) {
         let Some(PendingRestart { id, within, asked, living, said }) = self.requests.restart.clone() else { return };
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
         let alone = asked_ones().next().is_none();
-        let missing = asked_ones().find(|p| !self.is_awaited_by(p, within, said));
-        let why = self.restart_blocker().or_else(|| {
+        let missing = asked_ones().find(|p| !p.awaits_our_restart(self.context(), within, said));
+        let why = restart_blocker(self.context()).or_else(|| {
             let late = missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?;
             let name = &late.name;
             let deadtime = seconds(self.deadtime());
@@ -141,27 +91,16 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
-    fn is_awaited_by(&self, peer: &Peer, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
-        let me = &self.settings.me;
-        let life = self.incarnation.identity.generation;
-        let heard =
-            peer.is_alive() && said.is_some_and(|(number, _)| peer.incarnation.has_acknowledged(me, life, number));
-        let waits = |w: &RestartWait| w.node == *me && u64::from(w.for_ms) >= ms(within);
-        heard
-            && peer.incarnation.proof.given
-            && peer.incarnation.beat.as_ref().is_some_and(|b| b.waits.iter().any(waits))
-    }
-
     /// Exits for a restart. `said` is the time of the announcement, or `None` if no peer is reachable.
     fn end_for_restart(&mut self, id: RequestId, within: Duration, said: Option<Moment>) {
         let deadtime = self.deadtime();
         // An unreachable peer may still be alive, and waits only for deadtime.
         let (since, wait) = said.map_or((self.sender.last_sent_at, deadtime), |at| (at, within.max(deadtime)));
         // With a quorum, a peer that missed the announcement may take over as soon as our lease expires.
-        let lease = self.lease_from().filter(|_| said.is_none());
-        let since = lease.map_or(since, Option::unwrap_or_default);
-        let lifetime_s = lifetime_s(wait).max(if said.is_none() && lease.is_none() { NEXT_COMES_WITHIN_S } else { 0 });
+        let lease = self.quorum.lease(&self.settings);
+        let since = if said.is_none() && lease.is_needed() { lease.start().unwrap_or_default() } else { since };
+        let lifetime_s =
+            lifetime_s(wait).max(if said.is_none() && !lease.is_needed() { NEXT_COMES_WITHIN_S } else { 0 });
         let names: Vec<&str> = self.peers.values().filter(|p| p.is_alive()).map(|p| p.name.as_str()).collect();
         let who = match names.as_slice() {
             [] => "no other node is reachable".to_owned(),
@@ -179,27 +118,6 @@ impl Cluster {
         self.persist_peers();
         self.outbox.push(Output::Restart { since, lifetime_s });
         self.incarnation.stage = LifecycleStage::Ended;
-    }
-
-    /// Records the first heartbeat that announces the restart.
-    pub(crate) fn note_restart_announced(&mut self, number: Sequence) {
-        let now = self.clock.now;
-        if let Some(restart) = &mut self.requests.restart {
-            restart.said.get_or_insert((number, now));
-        }
-    }
-
-    pub(crate) fn back_within_ms(&self) -> Option<u32> {
-        self.requests.restart.as_ref().map(|restart| ms32(restart.within))
-    }
-
-    /// Returns the restarting peers that this node waits for, to confirm that in its heartbeat.
-    pub(crate) fn waits(&self) -> Vec<RestartWait> {
-        let of = |peer: &Peer| {
-            let away = peer.restart.filter(|away| away.life == peer.incarnation.generation)?;
-            Some(RestartWait { node: peer.name.clone(), for_ms: ms32(away.within) })
-        };
-        self.peers.values().filter_map(of).collect()
     }
 
     /// Tracks from a peer's heartbeats whether it announces, cancels or completes a restart.
@@ -238,4 +156,90 @@ impl Cluster {
             self.emit(Event::PeerRestarting { node: from.clone(), within_ms });
         }
     }
+}
+
+impl Peer {
+    /// Returns whether the peer has acknowledged the announcement, and waits for at least `within`.
+    fn awaits_our_restart(&self, cx: RuleContext<'_>, within: Duration, said: Option<(Sequence, Moment)>) -> bool {
+        let me = &cx.settings.me;
+        let life = cx.incarnation.identity.generation;
+        let heard =
+            self.is_alive() && said.is_some_and(|(number, _)| self.incarnation.has_acknowledged(me, life, number));
+        let waits = |w: &RestartWait| w.node == *me && u64::from(w.for_ms) >= ms(within);
+        heard
+            && self.incarnation.proof.given
+            && self.incarnation.beat.as_ref().is_some_and(|b| b.waits.iter().any(waits))
+    }
+}
+
+impl OperatorRequests {
+    /// Records the first heartbeat that announces the restart.
+    pub(super) fn note_restart_announced(&mut self, clock: &CoreClock, number: Sequence) {
+        let now = clock.now;
+        if let Some(restart) = &mut self.restart {
+            restart.said.get_or_insert((number, now));
+        }
+    }
+
+    pub(super) fn back_within_ms(&self) -> Option<u32> {
+        self.restart.as_ref().map(|restart| ms32(restart.within))
+    }
+}
+
+/// Returns why the daemon cannot exit and leave its services running.
+fn restart_blocker(cx: RuleContext<'_>) -> Option<String> {
+    if cx.incarnation.is_leaving() {
+        return Some("this node is shutting down".into());
+    }
+    if !cx.incarnation.hands.up {
+        return Some("the daemon is not ready to manage resources; try again in a moment".into());
+    }
+    let busy = |s: ClaimState| matches!(s, ClaimState::Starting | ClaimState::Stopping);
+    if let Some(group) = cx.groups.iter().find(|g| busy(g.claim_state()) || g.job.is_some()) {
+        let label = group.settings.label();
+        return Some(format!("{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"));
+    }
+    // Without an expiring address, nothing would take the group out of service here if the daemon did not come
+    // back.
+    let bare = |g: &systole_types::settings::GroupSettings| g.interfaces.is_empty() && g.probe == ArpProbeMode::Off;
+    if let Some(group) = cx.groups.iter().find(|g| g.claim_state().is_held() && bare(&g.settings)) {
+        let label = group.settings.label();
+        return Some(format!(
+            "{label} has no service address that expires, so it would run on two nodes if this daemon did \
+             not come back; move it to another node first: {Standby}"
+        ));
+    }
+    let unheard = cx.peers.values().find(|p| !p.is_alive());
+    let unasked = cx.groups.iter().find(|g| g.claim_state().is_held() && g.settings.probe == ArpProbeMode::Off);
+    if let (Some(peer), Some(group)) = (unheard, unasked) {
+        let name = &peer.name;
+        let label = group.settings.label();
+        return Some(format!(
+            "{name} is unreachable, and with `#@ probe off` the restarted daemon cannot check whether \
+             {name} runs {label}: it would stop the group and wait for initdead. To accept that outage, \
+             run: {StopAndStart}"
+        ));
+    }
+    cx.peers.values().filter(|p| p.is_alive()).find_map(|peer| {
+        let name = &peer.name;
+        if peer.incarnation.protocol == PeerProtocol::Heartbeat {
+            Some(format!(
+                "{name} runs legacy Heartbeat, which cannot wait for a restart and would take over after \
+                 deadtime"
+            ))
+        } else if peer.restart.is_some() {
+            Some(format!("{name} is being restarted; wait until it is back"))
+        } else {
+            None
+        }
+    })
+}
+
+/// Returns the restarting peers that this node waits for, to confirm that in its heartbeat.
+pub(super) fn awaited_restarts(peers: &Peers) -> Vec<RestartWait> {
+    let of = |peer: &Peer| {
+        let away = peer.restart.filter(|away| away.life == peer.incarnation.generation)?;
+        Some(RestartWait { node: peer.name.clone(), for_ms: ms32(away.within) })
+    };
+    peers.values().filter_map(of).collect()
 }

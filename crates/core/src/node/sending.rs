@@ -2,18 +2,21 @@
 //! a reply is awaited.
 
 use crate::cluster::Cluster;
-use crate::peer::{Peer, PeerProtocol};
-use crate::replica::LocalReplica;
+use crate::group::{self, ManagedGroup};
+use crate::node::restart::awaited_restarts;
+use crate::peer::{self, Peer, PeerProtocol};
+use crate::replica::{self, LocalReplica};
 use std::sync::Arc;
 use std::time::Duration;
 use systole_types::api::input::Input;
 use systole_types::api::output::{Event, Output};
-use systole_types::message::beat::{BEAT_WITH_CHALLENGE, BEAT_WITH_REPLICAS, Beat, ClaimState, PeerAck};
 use systole_types::message::beat::{
-    BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_RESTART, BEAT_WITH_VOTE, BEAT_WITHOUT_PINGS,
+    BEAT_WITH_CHALLENGE, BEAT_WITH_NEIGHBOURS, BEAT_WITH_PINGS, BEAT_WITH_REPLICAS, BEAT_WITH_RESTART, BEAT_WITH_VOTE,
+    BEAT_WITHOUT_PINGS, Beat, ClaimState, PeerAck,
 };
 use systole_types::message::{Message, MessageBody};
 use systole_types::names::{GroupId, NodeName, Sequence};
+use systole_types::settings::ClusterSettings;
 use systole_types::time::{Moment, ms, ms32};
 
 /// The number of times that the shutdown notice is sent. It is not acknowledged, and losing it would delay the failover
@@ -41,22 +44,12 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the input changes the content of our heartbeat, so that one must be sent immediately.
-    pub(crate) fn changes_beat(&self, input: &Input) -> bool {
-        let known = |id: &GroupId| self.groups.iter().find(|group| group.settings.id == *id);
-        match input {
-            Input::HandsUp { .. } | Input::HandsDown | Input::Stalled { .. } => true,
-            Input::Placed { group, place } => {
-                known(group).is_some_and(|g| g.missing_interface.is_some() != place.lacks.is_some())
-            }
-            Input::LeaderChecked { group, lead, .. } => known(group).is_some_and(|g| g.following.lead != *lead),
-            _ => false,
-        }
-    }
-
     fn is_heartbeat_due(&mut self) -> bool {
-        let hurry_at =
-            self.extra_heartbeat_at().into_iter().chain(self.next_vote_retry()).chain(self.next_grant_retry()).min();
+        let hurry_at = extra_heartbeat_at(self)
+            .into_iter()
+            .chain(self.quorum.next_vote_retry(self.context(), &self.sender))
+            .chain(replica::next_grant_retry(self))
+            .min();
         self.sender.is_due(self.keepalive(), hurry_at, &self.clock)
     }
 
@@ -65,7 +58,7 @@ impl Cluster {
         self.groups.iter_mut().for_each(|group| group.state.mark_announced(sequence));
         self.count_extra_heartbeat();
         self.quorum.record_sent(sequence, self.clock.now);
-        self.note_restart_announced(sequence);
+        self.requests.note_restart_announced(&self.clock, sequence);
         let body = MessageBody::Status {
             state: self.incarnation.state,
             deadtime_ms: Some(ms(self.deadtime())),
@@ -107,12 +100,12 @@ impl Cluster {
             })
         };
         let pings = self.pings.count();
-        let back_within_ms = self.back_within_ms();
-        let waits = self.waits();
-        let reachability = self.neighbour_report();
-        let maintenance = self.maintenance_record();
+        let back_within_ms = self.requests.back_within_ms();
+        let waits = awaited_restarts(&self.peers);
+        let reachability = self.network.neighbour_report(self.context());
+        let maintenance = self.maintenance.announcement(&self.clock);
         let vote = self.quorum.vote();
-        let copies: Vec<_> = self.replicas().map(LocalReplica::announcement).collect();
+        let copies: Vec<_> = self.context().replicas().map(LocalReplica::announcement).collect();
         let version = match pings {
             _ if vote.is_some_and(|vote| vote.challenge.is_some() || vote.response.is_some()) => BEAT_WITH_CHALLENGE,
             _ if !copies.is_empty() => BEAT_WITH_REPLICAS,
@@ -131,12 +124,12 @@ impl Cluster {
             maintenance,
             vote,
             copies,
-            replicas: self.replicas().filter_map(LocalReplica::report).collect(),
+            replicas: self.context().replicas().filter_map(LocalReplica::report).collect(),
             configuration: self.announced_digest(),
             stalled_ms: ms32(self.clock.stalls.longest_recent(self.clock.now)),
             leaving: self.incarnation.is_leaving(),
             acks: self.peers.values().filter(named).filter_map(hears).collect(),
-            claims: self.groups.iter().enumerate().map(|(i, g)| g.claim(self.announced_fitness(i))).collect(),
+            claims: self.groups.iter().enumerate().map(|(i, g)| g.claim(group::announced_fitness(self, i))).collect(),
         }
     }
 
@@ -189,43 +182,57 @@ impl Cluster {
             self.acknowledge(&node);
         }
     }
+}
 
-    /// Returns the heartbeat interval to use while a reply is awaited.
-    pub(crate) fn fast_interval(&self) -> Duration {
-        FAST_INTERVAL.min(self.keepalive())
-    }
-
-    /// Returns when to send an extra heartbeat because a reply is awaited.
-    fn extra_heartbeat_at(&self) -> Option<Moment> {
-        let open = self.groups.iter().any(|g| {
-            let waiting = match g.claim_state() {
-                ClaimState::Want => true,
-                ClaimState::Stopping => g.leftover().is_some(),
-                ClaimState::Idle => g.state.to().is_some_and(|to| {
-                    self.peers.get(to).is_some_and(|p| p.is_fit(g.settings.id) && !p.holds(g.settings.id))
-                }),
-                _ => false,
-            };
-            waiting && self.clock.now.since(g.explanation.since) < FAST_PERIOD || self.awaits_peer(g)
-        });
-        let someone = self.peers.values().any(|p| p.is_alive());
-        if open && someone || self.requests.restart.is_some() || self.requests.maintenance.is_some() {
-            return Some(self.sender.last_sent_at + self.fast_interval());
+/// Returns whether the input changes the content of our heartbeat, so that one must be sent immediately.
+pub(crate) fn changes_beat(groups: &[ManagedGroup], input: &Input) -> bool {
+    let known = |id: &GroupId| groups.iter().find(|group| group.settings.id == *id);
+    match input {
+        Input::HandsUp { .. } | Input::HandsDown | Input::Stalled { .. } => true,
+        Input::Placed { group, place } => {
+            known(group).is_some_and(|g| g.missing_interface.is_some() != place.lacks.is_some())
         }
-        self.stalled_peer_heartbeat_at().into_iter().chain(self.next_extra_heartbeat()).min()
+        Input::LeaderChecked { group, lead, .. } => known(group).is_some_and(|g| g.following.lead != *lead),
+        _ => false,
     }
+}
 
-    /// Returns when to send an extra heartbeat after a failover from a silent peer.
-    ///
-    /// If that peer was only stalled, it resumes with its groups running. The split brain lasts until it receives our
-    /// next heartbeat.
-    fn stalled_peer_heartbeat_at(&self) -> Option<Moment> {
-        let silent = |node: &NodeName| self.peers.get(node).is_some_and(|peer| !peer.is_alive());
-        let taken = self.groups.iter().filter(|group| {
-            group.hold().and_then(|hold| hold.taken_from.as_ref()).is_some_and(|(node, _)| silent(node))
-        });
-        let lately = self.clock.now.since(taken.map(|group| group.explanation.since).max()?) < STALLED_PEER_PERIOD;
-        let pause = if lately { FAST_INTERVAL } else { STALLED_PEER_INTERVAL };
-        Some(self.sender.last_sent_at + pause.min(self.keepalive()))
+/// Returns the heartbeat interval to use while a reply is awaited.
+pub(crate) fn fast_interval(settings: &ClusterSettings) -> Duration {
+    FAST_INTERVAL.min(settings.timing.keepalive())
+}
+
+/// Returns when to send an extra heartbeat because a reply is awaited.
+fn extra_heartbeat_at(cluster: &Cluster) -> Option<Moment> {
+    let open = cluster.groups.iter().any(|g| {
+        let waiting = match g.claim_state() {
+            ClaimState::Want => true,
+            ClaimState::Stopping => g.leftover().is_some(),
+            ClaimState::Idle => g.state.to().is_some_and(|to| {
+                cluster.peers.get(to).is_some_and(|p| p.is_fit(g.settings.id) && !p.holds(g.settings.id))
+            }),
+            _ => false,
+        };
+        waiting && cluster.clock.now.since(g.explanation.since) < FAST_PERIOD || g.awaits_peer(&cluster.clock)
+    });
+    let someone = cluster.peers.values().any(|p| p.is_alive());
+    if open && someone || cluster.requests.restart.is_some() || cluster.requests.maintenance.is_some() {
+        return Some(cluster.sender.last_sent_at + fast_interval(&cluster.settings));
     }
+    stalled_peer_heartbeat_at(cluster).into_iter().chain(peer::next_extra_heartbeat(cluster)).min()
+}
+
+/// Returns when to send an extra heartbeat after a failover from a silent peer.
+///
+/// If that peer was only stalled, it resumes with its groups running. The split brain lasts until it receives our
+/// next heartbeat.
+fn stalled_peer_heartbeat_at(cluster: &Cluster) -> Option<Moment> {
+    let silent = |node: &NodeName| cluster.peers.get(node).is_some_and(|peer| !peer.is_alive());
+    let taken = cluster
+        .groups
+        .iter()
+        .filter(|group| group.hold().and_then(|hold| hold.taken_from.as_ref()).is_some_and(|(node, _)| silent(node)));
+    let lately = cluster.clock.now.since(taken.map(|group| group.explanation.since).max()?) < STALLED_PEER_PERIOD;
+    let pause = if lately { FAST_INTERVAL } else { STALLED_PEER_INTERVAL };
+    Some(cluster.sender.last_sent_at + pause.min(cluster.keepalive()))
 }

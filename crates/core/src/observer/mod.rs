@@ -8,8 +8,9 @@ mod quorum;
 mod uptime;
 
 use crate::cluster::Cluster;
-use crate::group::GroupState;
-use crate::peer::{Peer, PeerPresence};
+use crate::group::{self, GroupState};
+use crate::legacy;
+use crate::peer::{self, Peer, PeerPresence};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -168,14 +169,17 @@ impl Observer {
 
     /// Returns an event if the quorum has failed or recovered. Cheap enough to call after every input.
     pub fn changed_quorum(&mut self, cluster: &Cluster) -> Option<Event> {
-        self.quorum.changed(cluster, || cluster.quorum_check()).map(|check| Event::Safeguard { check })
+        self.quorum
+            .changed(cluster, || cluster.quorum.safeguard_check(cluster.context()))
+            .map(|check| Event::Safeguard { check })
     }
 
     /// Returns an event if a replica script reports a lasting problem, or its end.
     pub fn changed_replica(&mut self, cluster: &Cluster) -> Option<Event> {
         let mut notifiers = self.replicas.iter_mut();
-        let check = notifiers
-            .find_map(|(index, notifier)| notifier.changed(cluster, || cluster.replica_check_to_notify(*index)))?;
+        let check = notifiers.find_map(|(index, notifier)| {
+            notifier.changed(cluster, || cluster.groups[*index].replica_check_to_notify(cluster.context()))
+        })?;
         Some(Event::Safeguard { check })
     }
 
@@ -209,16 +213,18 @@ impl Observer {
             group.period.take_if(|_| matches!(group.partition, Some(PartitionStatus::RunsOn { .. })));
             group.failure = cluster.groups[index].failures.failed.as_ref().map(|failed| failed.why.clone());
             if let Some(copy) = &mut group.replica {
-                cluster.add_replica_details(index, copy);
+                cluster.groups[index].add_replica_details(cluster.context(), copy);
             }
         }
-        status.safeguards.extend(cluster.quorum_check());
-        status.safeguards.extend((0..cluster.groups.len()).filter_map(|index| cluster.replica_check(index)));
-        status.safeguards.extend(cluster.fence_limit_checks());
+        status.safeguards.extend(cluster.quorum.safeguard_check(cluster.context()));
+        status.safeguards.extend(
+            (0..cluster.groups.len()).filter_map(|index| cluster.groups[index].replica_check(cluster.context())),
+        );
+        status.safeguards.extend(peer::fence_limit_checks(cluster.context()));
         for node in &mut status.nodes {
             let peer = cluster.peers.get(&node.name);
             node.stopped = peer.is_some_and(|peer| peer.presence == PeerPresence::Left);
-            node.seen_by = peer.and_then(|peer| cluster.who_still_hears(peer));
+            node.seen_by = peer.and_then(|peer| cluster.quorum.who_still_hears(cluster.context(), peer));
             let life = peer.and_then(|peer| peer.incarnation.generation);
             let told = self.told.get(&node.name).filter(|told| told.generation == life);
             node.version = if node.me { Some(&self.version) } else { told.map(|told| &told.version) }.cloned();
@@ -238,8 +244,8 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
         let peer = || cluster.peers.values().find(|peer| peer.claim(id).is_some_and(|claim| claim.state == state));
         if group.claim_state() == state && !failing { Some(me) } else { peer().map(|peer| &peer.name) }
     };
-    if let Some(node) =
-        node_in(ClaimState::Running).or_else(|| cluster.legacy_peer().filter(|_| cluster.legacy_peer_holds(index)))
+    if let Some(node) = node_in(ClaimState::Running)
+        .or_else(|| cluster.legacy_peer().filter(|_| legacy::legacy_peer_holds(cluster, index)))
     {
         return track.runs(node, now);
     }
@@ -268,13 +274,13 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
 fn wait(cluster: &Cluster, index: usize) -> Option<StartDelay> {
     let group = &cluster.groups[index];
     let left_ms = |until: Moment| Some(ms(until.since(cluster.clock.now))).filter(|left| *left > 0);
-    if cluster.is_maintained(group.settings.id) || cluster.is_blocked_by_arp_reply(index) {
+    if cluster.maintenance.covers(group.settings.id) || cluster.is_blocked_by_arp_reply(index) {
         return None;
     }
     if group.claim_state() != ClaimState::Want {
-        return Some(StartDelay::Retry { left_ms: left_ms(cluster.retry_at(index)?)? });
+        return Some(StartDelay::Retry { left_ms: left_ms(group::retry_at(cluster.context(), index)?)? });
     }
-    let peer = cluster.judged().find(|peer| !peer.is_alive())?;
+    let peer = peer::failover_sources(cluster).find(|peer| !peer.is_alive())?;
     let verdict = match peer.presence {
         _ if peer.is_blocked(group.settings.id) || quorum::needs_more_than_time(cluster, index, peer) => return None,
         PeerPresence::NeverHeard => peer.heard.silence.reaches(peer.initial_timeout(cluster.settings.timing)),
@@ -283,6 +289,6 @@ fn wait(cluster: &Cluster, index: usize) -> Option<StartDelay> {
     };
     // Silence counts only after a link has had carrier for a deadtime (group/safety/mod.rs).
     let listened = cluster.network.connected_since? + cluster.deadtime();
-    let unblocked = cluster.port_blocked_until(peer).unwrap_or_default();
+    let unblocked = cluster.network.port_blocked_until(cluster.context(), peer).unwrap_or_default();
     Some(StartDelay::Unheard { node: peer.name.clone(), left_ms: left_ms(verdict.max(listened).max(unblocked))? })
 }

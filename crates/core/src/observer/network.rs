@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
+use crate::legacy;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
@@ -17,9 +18,10 @@ pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
         _ => None,
     };
     Some(GroupNetwork {
-        detection: detection(cluster, index).filter(|_| cluster.judges_silence() && group.settings.nodes.len() > 1),
+        detection: detection(cluster, index)
+            .filter(|_| cluster.quorum.judges_silence(cluster.context()) && group.settings.nodes.len() > 1),
         suspended: group.is_suspended(),
-        cut_off: group.hold().is_some() && cluster.is_cut_off_from_neighbours(),
+        cut_off: group.hold().is_some() && cluster.network.is_cut_off_from_neighbours(),
         answering_node: answering.map(|peer| peer.name.clone()),
     })
 }
@@ -31,7 +33,7 @@ fn detection(cluster: &Cluster, index: usize) -> Option<DetectionTime> {
         return Some(DetectionTime::at_deadtime(settings, limit));
     }
     let is_active =
-        |peer: &&Peer| peer.holds(group.settings.id) || peer.is_legacy() && cluster.legacy_peer_holds(index);
+        |peer: &&Peer| peer.holds(group.settings.id) || peer.is_legacy() && legacy::legacy_peer_holds(cluster, index);
     Some(match host_probe_time(cluster, cluster.peers.values().find(is_active)?) {
         Ok(within) => DetectionTime::by_host_probe(settings, within),
         Err(limit) => DetectionTime::at_deadtime(settings, limit),
@@ -39,12 +41,13 @@ fn detection(cluster: &Cluster, index: usize) -> Option<DetectionTime> {
 }
 
 fn host_probe_time(cluster: &Cluster, peer: &Peer) -> Result<Duration, DetectionLimit> {
-    let is_unprobed =
-        |group: &&ManagedGroup| cluster.probing(group) != ArpProbeMode::On && peer.holds(group.settings.id);
+    let is_unprobed = |group: &&ManagedGroup| {
+        cluster.network.arp_probe_mode(group) != ArpProbeMode::On && peer.holds(group.settings.id)
+    };
     match cluster.groups.iter().find(is_unprobed) {
         Some(group) if group.settings.probe == ArpProbeMode::On => Err(DetectionLimit::ArpSuppression),
         Some(_) => Err(DetectionLimit::NoArpProbe),
         None if peer.host_probe.lacks_neighbour => Err(DetectionLimit::NoNeighbour),
-        None => cluster.host_probe_time(peer).ok_or(DetectionLimit::Unanswered),
+        None => peer.host_probe_time(cluster).ok_or(DetectionLimit::Unanswered),
     }
 }

@@ -1,7 +1,7 @@
 //! Reports the failure and recovery of the quorum, and its effect on a group during a partition.
 
 use crate::cluster::Cluster;
-use crate::peer::Peer;
+use crate::peer::{self, Peer};
 use std::time::Duration;
 use systole_types::message::beat::ClaimState;
 use systole_types::readiness::{SafeguardCheck, SafeguardHealth};
@@ -56,16 +56,19 @@ pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Opt
     let mut silent = cluster.peers.values().filter(|peer| !peer.is_alive());
     let runs_on = |peer: &Peer| {
         peer.last_claim(group.settings.id).filter(|claim| ownerless && claim.state == ClaimState::Running)?;
-        Some(PartitionStatus::RunsOn { node: peer.name.clone(), by: cluster.who_still_hears(peer)? })
+        Some(PartitionStatus::RunsOn {
+            node: peer.name.clone(),
+            by: cluster.quorum.who_still_hears(cluster.context(), peer)?,
+        })
     };
     if let Some(runs_on) = silent.clone().find_map(runs_on) {
         return Some(runs_on);
     }
-    if group.is_free() && cluster.is_partly_partitioned() {
+    if group.is_free() && cluster.quorum.is_partly_partitioned(cluster.context()) {
         return silent.next().map(|peer| PartitionStatus::NoVote { silent: peer.name.clone() });
     }
     let wanted = ownerless && group.claim_state() == ClaimState::Want;
-    let peer = silent.find(|peer| wanted && cluster.lacks_vote_against(peer))?;
+    let peer = silent.find(|peer| wanted && cluster.quorum.lacks_vote_against(cluster.context(), peer))?;
     Some(PartitionStatus::NoQuorum { silent: peer.name.clone() })
 }
 
@@ -73,7 +76,7 @@ pub(super) fn partition(cluster: &Cluster, index: usize, ownerless: bool) -> Opt
 pub(super) fn needs_more_than_time(cluster: &Cluster, index: usize, peer: &Peer) -> bool {
     let needs_grant = cluster.groups[index].replica.is_some();
     needs_grant
-        || cluster.awaits_witness()
-        || cluster.lacks_vote_against(peer)
-        || cluster.is_fenced(&peer.name).is_err()
+        || cluster.quorum.awaits_witness(&cluster.settings)
+        || cluster.quorum.lacks_vote_against(cluster.context(), peer)
+        || peer::is_fenced(cluster, &peer.name).is_err()
 }

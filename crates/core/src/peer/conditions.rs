@@ -2,9 +2,8 @@
 //!
 //! Such a peer is not silent. See group/safety/mod.rs for the effect on failover.
 
-use crate::cluster::Cluster;
-use crate::peer::Peer;
-use crate::peer::RejectionStreak;
+use crate::cluster::{Cluster, RuleContext};
+use crate::peer::{Peer, RejectionStreak};
 use std::time::Duration;
 use systole_types::api::input::RejectReason;
 use systole_types::api::output::Event;
@@ -39,28 +38,11 @@ impl Cluster {
         events.into_iter().for_each(|event| self.outbox.emit(event));
     }
 
-    /// Whether the peer has acknowledged our current incarnation. `None` for dead and legacy peers.
-    pub(crate) fn hears_us(&self, peer: &Peer) -> Option<bool> {
-        let speaks = peer.is_alive() && peer.incarnation.beat.is_some();
-        speaks.then(|| self.has_acknowledged(peer, self.sender.first()))
-    }
-
-    /// Like `hears_us`, for display. A negative result is withheld until the peer has had time to receive our
-    /// heartbeats.
-    pub(crate) fn known_to_hear_us(&self, peer: &Peer) -> Option<bool> {
-        self.hears_us(peer).filter(|hears| *hears || peer.deaf.is_some_and(|(_, told)| told))
-    }
-
-    /// The delay before a one-way link is reported. It allows for one heartbeat in each direction.
-    fn one_way_timeout(&self) -> Duration {
-        self.max_heartbeat_gap().saturating_mul(2).max(self.settings.timing.warntime())
-    }
-
     /// Reports live peers that do not receive our heartbeats, and their recovery.
     pub(crate) fn report_one_way_peers(&mut self) {
         let now = self.clock.now;
-        let after = self.one_way_timeout();
-        let heard = |p: &Peer| self.hears_us(p);
+        let after = one_way_timeout(self.context());
+        let heard = |p: &Peer| p.hears_us(self);
         // Fast path: no peer has or had a one-way link.
         if self.peers.values().all(|p| p.deaf.is_none() && heard(p) != Some(false)) {
             return;
@@ -80,38 +62,6 @@ impl Cluster {
         }
     }
 
-    /// The peer's abnormal conditions, for `systole status`.
-    pub(crate) fn peer_conditions(&self, peer: &Peer) -> Vec<PeerProblem> {
-        let fresh = self.deadtime();
-        let mut named = Vec::new();
-        let row = peer.refused.streak.as_ref().filter(|row| !peer.is_alive() && row.lasts(fresh, self.clock.now));
-        if let Some(RejectionStreak { why, link, last, .. }) = row {
-            let link = link.clone();
-            let last_ms = ms(self.clock.now.since(*last));
-            named.push(match why {
-                RejectReason::Key => PeerProblem::WrongKey { link, last_ms },
-                RejectReason::Version => PeerProblem::WrongVersion { link, last_ms },
-            });
-        }
-        if self.known_to_hear_us(peer) == Some(false) {
-            named.push(PeerProblem::OneWay);
-        }
-        let beat = peer.incarnation.beat.as_ref().filter(|_| peer.is_alive());
-        if let Some(version) = beat.map(|b| b.version).filter(|version| *version > BEAT_VERSION) {
-            named.push(PeerProblem::LaterVersion { version });
-        }
-        if peer.is_alive() && peer.incarnation.config_differs {
-            named.push(PeerProblem::OtherFiles);
-        }
-        if self.is_without_daemon(peer) {
-            named.push(PeerProblem::NoDaemon);
-        }
-        if let Some(away) = peer.restart {
-            named.push(PeerProblem::Restarting { left_ms: ms(away.until.since(self.clock.now)) });
-        }
-        named
-    }
-
     /// Records an ICMP port unreachable on a link. It can be attributed to a peer only in a pair.
     pub(crate) fn on_port_unreachable(&mut self, link: &LinkName) {
         let now = self.clock.now;
@@ -119,12 +69,63 @@ impl Cluster {
             sight.refused = Some(now);
         }
     }
+}
+
+impl Peer {
+    /// Whether the peer has acknowledged our current incarnation. `None` for dead and legacy peers.
+    pub(crate) fn hears_us(&self, cluster: &Cluster) -> Option<bool> {
+        let speaks = self.is_alive() && self.incarnation.beat.is_some();
+        speaks.then(|| self.has_acknowledged(cluster.context(), cluster.sender.first()))
+    }
+
+    /// Like `hears_us`, for display. A negative result is withheld until the peer has had time to receive our
+    /// heartbeats.
+    pub(crate) fn known_to_hear_us(&self, cluster: &Cluster) -> Option<bool> {
+        self.hears_us(cluster).filter(|hears| *hears || self.deaf.is_some_and(|(_, told)| told))
+    }
+
+    /// The peer's abnormal conditions, for `systole status`.
+    pub(crate) fn conditions(&self, cluster: &Cluster) -> Vec<PeerProblem> {
+        let fresh = cluster.deadtime();
+        let mut named = Vec::new();
+        let row = self.refused.streak.as_ref().filter(|row| !self.is_alive() && row.lasts(fresh, cluster.clock.now));
+        if let Some(RejectionStreak { why, link, last, .. }) = row {
+            let link = link.clone();
+            let last_ms = ms(cluster.clock.now.since(*last));
+            named.push(match why {
+                RejectReason::Key => PeerProblem::WrongKey { link, last_ms },
+                RejectReason::Version => PeerProblem::WrongVersion { link, last_ms },
+            });
+        }
+        if self.known_to_hear_us(cluster) == Some(false) {
+            named.push(PeerProblem::OneWay);
+        }
+        let beat = self.incarnation.beat.as_ref().filter(|_| self.is_alive());
+        if let Some(version) = beat.map(|b| b.version).filter(|version| *version > BEAT_VERSION) {
+            named.push(PeerProblem::LaterVersion { version });
+        }
+        if self.is_alive() && self.incarnation.config_differs {
+            named.push(PeerProblem::OtherFiles);
+        }
+        if self.is_without_daemon(cluster.context()) {
+            named.push(PeerProblem::NoDaemon);
+        }
+        if let Some(away) = self.restart {
+            named.push(PeerProblem::Restarting { left_ms: ms(away.until.since(cluster.clock.now)) });
+        }
+        named
+    }
 
     /// Whether the peer's host is up but its daemon is not running. For display only.
-    fn is_without_daemon(&self, peer: &Peer) -> bool {
-        let fresh = self.keepalive().max(ICMP_RATE_LIMIT).saturating_mul(3);
-        let refused = peer.links.states.values().filter_map(|sight| sight.refused).max();
-        let refused = refused.filter(|at| peer.heard.last.is_none_or(|heard| *at > heard));
-        !peer.is_alive() && refused.is_some_and(|at| self.clock.now.since(at) <= fresh)
+    fn is_without_daemon(&self, cx: RuleContext<'_>) -> bool {
+        let fresh = cx.keepalive().max(ICMP_RATE_LIMIT).saturating_mul(3);
+        let refused = self.links.states.values().filter_map(|sight| sight.refused).max();
+        let refused = refused.filter(|at| self.heard.last.is_none_or(|heard| *at > heard));
+        !self.is_alive() && refused.is_some_and(|at| cx.clock.now.since(at) <= fresh)
     }
+}
+
+/// The delay before a one-way link is reported. It allows for one heartbeat in each direction.
+fn one_way_timeout(cx: RuleContext<'_>) -> Duration {
+    cx.max_heartbeat_gap().saturating_mul(2).max(cx.settings.timing.warntime())
 }

@@ -3,9 +3,12 @@
 //! See signs.rs for the signs of failure, and group/safety/mod.rs for whether a failover may follow.
 
 use super::signs::{FailureSign, SignEvaluation};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::placement;
+use crate::legacy;
+use crate::node::LocalNetwork;
 use crate::peer::{HostCheckState, Peer, PeerPresence};
+use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::api::decision::SilenceTimeline;
 use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, HostCheckResult, NetworkRequest};
@@ -13,7 +16,6 @@ use systole_types::api::output::{Event, Output};
 use systole_types::fastdead::PROBE_PAUSE;
 use systole_types::message::MessageBody;
 use systole_types::names::NodeName;
-use systole_types::settings::ClusterSettings;
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
 use systole_types::time::{Moment, ms};
@@ -34,91 +36,8 @@ pub(crate) struct FastTimeout {
 }
 
 impl Cluster {
-    /// The other node of a pair.
-    pub(crate) fn partner(&self) -> Option<&Peer> {
-        if self.settings.is_pair() { self.peers.values().next() } else { None }
-    }
-
     pub(crate) fn partner_mut(&mut self) -> Option<&mut Peer> {
         if self.settings.is_pair() { self.peers.values_mut().next() } else { None }
-    }
-
-    /// Whether this node may fail over from a silent peer. With more than two nodes that needs a quorum, since another
-    /// node may still reach the peer.
-    pub(crate) fn judges_silence(&self) -> bool {
-        self.settings.is_pair()
-            || self.rule() == QuorumRule::Majority
-            || self.peers.values().any(|peer| self.is_newcomer(peer))
-    }
-
-    /// The peers from which this node may take over if they fall silent.
-    pub(crate) fn judged(&self) -> impl Iterator<Item = &Peer> {
-        self.peers.values().filter(|peer| self.judges_silence() && !self.is_newcomer(peer))
-    }
-
-    /// The minimum timeout of fast failure detection for a peer, or the reason why it does not apply.
-    pub(super) fn min_fast_timeout(&self, peer: &Peer) -> Result<Duration, TimeoutReason> {
-        let floor = self.settings.timing.fastdead().floor().ok_or(TimeoutReason::Off)?;
-        if !self.judges_silence() || !peer.is_alive() {
-            return Err(TimeoutReason::NoUse);
-        }
-        if peer.restart.is_some() {
-            return Err(TimeoutReason::Restarting);
-        }
-        Ok(floor)
-    }
-
-    /// Evaluates every sign of failure for a peer.
-    fn signs(&self, peer: &Peer) -> Result<impl Iterator<Item = (FailureSign, SignEvaluation)>, TimeoutReason> {
-        let floor = self.min_fast_timeout(peer)?;
-        Ok(FailureSign::ALL.into_iter().map(move |sign| (sign, sign.read(self, peer, floor))))
-    }
-
-    /// When carrier loss or the host probe first suggested that a live peer has failed.
-    pub(crate) fn first_sign(&self, peer: &Peer) -> Option<Moment> {
-        self.signs(peer).ok()?.filter_map(|(_, read)| read.request_heartbeat_at).min()
-    }
-
-    /// The current fast failure timeout of a live peer, or the reason why deadtime applies.
-    pub(crate) fn fast_timeout(&self, peer: &Peer) -> Result<FastTimeout, TimeoutReason> {
-        let signs = self.signs(peer)?;
-        // Rejected frames with the peer's name are arriving, so it may be alive (decision 16).
-        if peer.refused.streak.is_some() {
-            return Err(TimeoutReason::Unread);
-        }
-        // The peer does not receive our requests, so a missing reply proves nothing.
-        if self.hears_us(peer) == Some(false) {
-            return Err(TimeoutReason::Deaf);
-        }
-        let early = |sign: FailureSign, after: Duration| FastTimeout {
-            verdict: sign.verdict(),
-            after: after.min(self.deadtime()),
-        };
-        signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(TimeoutReason::NotEarlier), Result::or)
-    }
-
-    /// The reason to declare the peer dead now, if fast failure detection gives one.
-    fn detect_fast_failure(&self, peer: &Peer) -> Option<TimeoutReason> {
-        let FastTimeout { verdict, after } = self.fast_timeout(peer).ok()?;
-        let silence = if verdict == TimeoutReason::Early { self.silent_from(peer) } else { peer.heard.silence };
-        // A peer with a pending new incarnation is not silent.
-        let silent = peer.candidate.is_none() && self.clock.due(silence.reaches(after));
-        let due = silent && !self.clock.stalls.draining && self.incarnation.hands.up;
-        (due && self.are_addresses_unanswered(peer)).then_some(verdict)
-    }
-
-    /// Whether the peer holds groups that would fail over to this node, and no host answers ARP for any of their
-    /// addresses.
-    fn are_addresses_unanswered(&self, peer: &Peer) -> bool {
-        let old = peer.is_legacy();
-        let held = |index: &usize| peer.holds(self.groups[*index].settings.id) || old && self.legacy_peer_holds(*index);
-        let silent = |index: usize| {
-            self.groups[index].settings.probe == ArpProbeMode::On
-                && matches!(self.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Silent))
-        };
-        let ours = |index: &usize| placement::is_next(&self.groups[*index], peer, self);
-        let mut held = (0..self.groups.len()).filter(held).filter(ours).peekable();
-        held.peek().is_some() && held.all(silent)
     }
 
     /// Declares the peers and links dead that have timed out.
@@ -127,9 +46,9 @@ impl Cluster {
         let timing = self.settings.timing;
         let verdict = |peer: &Peer| {
             let limit = dead_timeout(peer, timing)?;
-            let early = self.detect_fast_failure(peer);
+            let early = peer.detect_fast_failure(self);
             let dead = self.clock.due(peer.heard.silence.reaches(limit)) || early.is_some();
-            dead.then(|| (peer.name.clone(), early.or_else(|| self.fast_timeout(peer).err())))
+            dead.then(|| (peer.name.clone(), early.or_else(|| peer.fast_timeout(self).err())))
         };
         let dead: Vec<_> = self.peers.values().filter_map(verdict).collect();
         let now = self.clock.now;
@@ -161,13 +80,13 @@ impl Cluster {
     /// Requests a host check for each sign of failure that needs one now.
     pub(crate) fn request_host_checks(&mut self) {
         let mut due = Vec::new();
-        for peer in self.judged() {
-            let signs = self.signs(peer).into_iter().flatten();
+        for peer in failover_sources(self) {
+            let signs = peer.signs(self.context(), &self.quorum).into_iter().flatten();
             let signs = signs.filter(|(_, read)| read.check_host_at.is_some_and(|at| self.clock.due(at)));
             due.extend(signs.map(|(sign, _)| (peer.name.clone(), sign)));
         }
         for (node, sign) in due {
-            let span_ms = ms(sign.probe_time(self));
+            let span_ms = ms(sign.probe_time(&self.settings));
             let Some(peer) = self.peers.get_mut(&node) else { return };
             if let Some(examination @ HostCheckState::Wanted) = sign.host_check(peer) {
                 *examination = HostCheckState::Running;
@@ -191,46 +110,144 @@ impl Cluster {
         }
     }
 
-    /// When a sign of failure requires short rounds of ARP probes to start, and the length of a round.
-    pub(crate) fn fast_arp_schedule(&self, peer: &Peer) -> Option<(Moment, Duration)> {
-        self.signs(peer).ok()?.find_map(|(sign, read)| Some((read.probe_arp_at?, sign.probe_time(self))))
-    }
-
     /// Requests a heartbeat from a suspected peer. A live peer replies immediately, and repeated requests rule out
     /// packet loss.
     pub(crate) fn request_peer_heartbeat(&mut self) {
         if self.clock.stalls.draining {
             return;
         }
-        let due = self.judged().find(|peer| self.next_heartbeat_request(peer).is_some_and(|at| self.clock.due(at)));
+        let due =
+            failover_sources(self).find(|peer| peer.next_heartbeat_request(self).is_some_and(|at| self.clock.due(at)));
         let Some(node) = due.map(|peer| peer.name.clone()) else { return };
         self.peers.get_mut(&node).into_iter().for_each(|peer| peer.heard.asked.note(self.clock.now));
         self.send_to(&node, MessageBody::ReqNodes);
         // Reconcile again immediately, because the signs of failure depend on the number of unanswered requests.
         self.clock.wake_now();
     }
+}
 
-    fn next_heartbeat_request(&self, peer: &Peer) -> Option<Moment> {
-        if self.min_fast_timeout(peer).is_err() || peer.is_leaving() {
+impl QuorumState {
+    /// Whether this node may fail over from a silent peer. With more than two nodes that needs a quorum, since another
+    /// node may still reach the peer.
+    pub(crate) fn judges_silence(&self, cx: RuleContext<'_>) -> bool {
+        cx.settings.is_pair()
+            || self.rule(cx.settings) == QuorumRule::Majority
+            || cx.peers.values().any(|peer| self.is_newcomer(cx, peer))
+    }
+}
+
+impl Peer {
+    /// The minimum timeout of fast failure detection for a peer, or the reason why it does not apply.
+    pub(super) fn min_fast_timeout(
+        &self,
+        cx: RuleContext<'_>,
+        quorum: &QuorumState,
+    ) -> Result<Duration, TimeoutReason> {
+        let floor = cx.settings.timing.fastdead().floor().ok_or(TimeoutReason::Off)?;
+        if !quorum.judges_silence(cx) || !self.is_alive() {
+            return Err(TimeoutReason::NoUse);
+        }
+        if self.restart.is_some() {
+            return Err(TimeoutReason::Restarting);
+        }
+        Ok(floor)
+    }
+
+    /// Evaluates every sign of failure for a peer.
+    fn signs(
+        &self,
+        cx: RuleContext<'_>,
+        quorum: &QuorumState,
+    ) -> Result<impl Iterator<Item = (FailureSign, SignEvaluation)>, TimeoutReason> {
+        let floor = self.min_fast_timeout(cx, quorum)?;
+        Ok(FailureSign::ALL.into_iter().map(move |sign| (sign, self.evaluate_sign(cx, quorum, sign, floor))))
+    }
+
+    /// When carrier loss or the host probe first suggested that a live peer has failed.
+    pub(crate) fn first_sign(&self, cx: RuleContext<'_>, quorum: &QuorumState) -> Option<Moment> {
+        self.signs(cx, quorum).ok()?.filter_map(|(_, read)| read.request_heartbeat_at).min()
+    }
+
+    /// The current fast failure timeout of a live peer, or the reason why deadtime applies.
+    pub(crate) fn fast_timeout(&self, cluster: &Cluster) -> Result<FastTimeout, TimeoutReason> {
+        let signs = self.signs(cluster.context(), &cluster.quorum)?;
+        // Rejected frames with the peer's name are arriving, so it may be alive (decision 16).
+        if self.refused.streak.is_some() {
+            return Err(TimeoutReason::Unread);
+        }
+        // The peer does not receive our requests, so a missing reply proves nothing.
+        if self.hears_us(cluster) == Some(false) {
+            return Err(TimeoutReason::Deaf);
+        }
+        let early = |sign: FailureSign, after: Duration| FastTimeout {
+            verdict: sign.verdict(),
+            after: after.min(cluster.deadtime()),
+        };
+        signs.map(|(sign, read)| Ok(early(sign, read.dead_after?))).fold(Err(TimeoutReason::NotEarlier), Result::or)
+    }
+
+    /// The reason to declare the peer dead now, if fast failure detection gives one.
+    fn detect_fast_failure(&self, cluster: &Cluster) -> Option<TimeoutReason> {
+        let FastTimeout { verdict, after } = self.fast_timeout(cluster).ok()?;
+        let silence =
+            if verdict == TimeoutReason::Early { self.silent_from(cluster.context()) } else { self.heard.silence };
+        // A peer with a pending new incarnation is not silent.
+        let silent = self.candidate.is_none() && cluster.clock.due(silence.reaches(after));
+        let due = silent && !cluster.clock.stalls.draining && cluster.incarnation.hands.up;
+        (due && self.are_addresses_unanswered(cluster)).then_some(verdict)
+    }
+
+    /// Whether the peer holds groups that would fail over to this node, and no host answers ARP for any of their
+    /// addresses.
+    fn are_addresses_unanswered(&self, cluster: &Cluster) -> bool {
+        let old = self.is_legacy();
+        let held = |index: &usize| {
+            self.holds(cluster.groups[*index].settings.id) || old && legacy::legacy_peer_holds(cluster, *index)
+        };
+        let silent = |index: usize| {
+            cluster.groups[index].settings.probe == ArpProbeMode::On
+                && matches!(cluster.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Silent))
+        };
+        let ours = |index: &usize| placement::is_next(&cluster.groups[*index], self, cluster);
+        let mut held = (0..cluster.groups.len()).filter(held).filter(ours).peekable();
+        held.peek().is_some() && held.all(silent)
+    }
+
+    /// When a sign of failure requires short rounds of ARP probes to start, and the length of a round.
+    pub(crate) fn fast_arp_schedule(&self, cluster: &Cluster) -> Option<(Moment, Duration)> {
+        self.signs(cluster.context(), &cluster.quorum)
+            .ok()?
+            .find_map(|(sign, read)| Some((read.probe_arp_at?, sign.probe_time(&cluster.settings))))
+    }
+
+    fn next_heartbeat_request(&self, cluster: &Cluster) -> Option<Moment> {
+        if self.min_fast_timeout(cluster.context(), &cluster.quorum).is_err() || self.is_leaving() {
             return None;
         }
-        let late = peer.heard.silence.reaches(self.settings.timing.suspicion_timeout());
-        let suspected = self.first_sign(peer).map_or(late, |sign| sign.min(late));
-        match peer.heard.asked.count {
+        let late = self.heard.silence.reaches(cluster.settings.timing.suspicion_timeout());
+        let suspected = self.first_sign(cluster.context(), &cluster.quorum).map_or(late, |sign| sign.min(late));
+        match self.heard.asked.count {
             // The peer's last message may have been in flight when the carrier dropped, so wait briefly after it.
-            0 if peer.carrier_loss().is_some() => peer.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),
+            0 if self.carrier_loss().is_some() => self.heard.last.map(|heard| suspected.max(heard + PROBE_PAUSE)),
             0 => Some(suspected),
-            LEGACY_REQUESTS_MAX.. if peer.is_legacy() => None,
-            1..RAPID_REQUESTS if !peer.is_legacy() => Some(suspected.max(peer.heard.asked.at + PROBE_PAUSE)),
-            _ => Some(suspected.max(peer.heard.asked.at + SLOW_REQUEST_INTERVAL.max(self.deadtime() / 50))),
+            LEGACY_REQUESTS_MAX.. if self.is_legacy() => None,
+            1..RAPID_REQUESTS if !self.is_legacy() => Some(suspected.max(self.heard.asked.at + PROBE_PAUSE)),
+            _ => Some(suspected.max(self.heard.asked.at + SLOW_REQUEST_INTERVAL.max(cluster.deadtime() / 50))),
         }
     }
 
     /// Whether the peer failed a host check that is still valid. If a local link has come back since, the fault may
     /// have been ours, and only deadtime counts.
-    pub(crate) fn is_shown_down(&self, peer: &Peer) -> bool {
-        peer.is_down() && peer.heard.last.is_some_and(|at| at > self.network.reconnected)
+    pub(crate) fn is_shown_down(&self, network: &LocalNetwork) -> bool {
+        self.is_down() && self.heard.last.is_some_and(|at| at > network.reconnected)
     }
+}
+
+/// The peers from which this node may take over if they fall silent.
+pub(crate) fn failover_sources(cluster: &Cluster) -> impl Iterator<Item = &Peer> {
+    cluster.peers.values().filter(|peer| {
+        cluster.quorum.judges_silence(cluster.context()) && !cluster.quorum.is_newcomer(cluster.context(), peer)
+    })
 }
 
 /// The peer's regular failure timeout. `None` if it is already dead or shut down.

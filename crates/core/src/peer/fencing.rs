@@ -3,9 +3,11 @@
 //!
 //! The hands process operates the devices. See group/safety/mod.rs for the other conditions of a failover.
 
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::safety::{self, StartBlocker};
 use crate::peer::{FenceProgress, Peer};
+use crate::replica;
 use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{Cleanup, TakeoverNow};
 use systole_types::api::network::NetworkRequest;
@@ -24,35 +26,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_FENCE_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Cluster {
-    /// Checks that an unreachable node is off, if it has a fence device. Applies to groups without a replica.
-    pub(crate) fn is_fenced(&self, silent: &NodeName) -> Result<(), StartBlocker> {
-        match self.peers.get(silent).filter(|_| self.settings.fenced.contains(silent)) {
-            Some(peer) if !peer.fencing.is_off() => {
-                Err(StartBlocker::Unfenced { silent: silent.clone(), why: self.why_not_fenced(peer) })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Explains why the peer has not been fenced. `None` while fencing proceeds normally.
-    pub(crate) fn why_not_fenced(&self, peer: &Peer) -> Option<String> {
-        let why = match &peer.fencing.attempt {
-            FenceProgress::Failed { why, .. } if self.was_recently_fenced(peer) => {
-                format!("a node is fenced at most once in 10 minutes, and {why}")
-            }
-            FenceProgress::Failed { why, .. } => why.clone(),
-            _ if !self.may_fence(peer) => {
-                "this node does not fence a peer that it has had no contact with since startup".to_owned()
-            }
-            _ => return None,
-        };
-        let name = &peer.name;
-        Some(format!(
-            "{name} is unreachable and has not been fenced: {why}; if you are sure that it is off, run: \
-             {TakeoverNow}"
-        ))
-    }
-
     /// Records an operator's confirmation that all unreachable nodes are off.
     pub(crate) fn assume_peers_fenced(&mut self) {
         self.peers
@@ -61,67 +34,11 @@ impl Cluster {
             .for_each(|peer| peer.fencing.attempt = FenceProgress::Off);
     }
 
-    /// Fencing requires earlier contact or a quorum. Otherwise a fenced node would boot into the same partition and
-    /// fence the survivor.
-    fn may_fence(&self, peer: &Peer) -> bool {
-        peer.heard.last.is_some() || self.is_excluded_by_vote(peer)
-    }
-
-    fn was_recently_fenced(&self, peer: &Peer) -> bool {
-        peer.fencing.shot.is_some_and(|at| !self.clock.due(at + MIN_FENCE_INTERVAL))
-    }
-
-    /// A failed check for each peer that is back, and that this node would not fence again yet.
-    pub(crate) fn fence_limit_checks(&self) -> impl Iterator<Item = SafeguardCheck> {
-        self.peers.values().filter(|peer| peer.is_alive()).filter_map(|Peer { name, fencing, .. }| {
-            let age = Some(self.clock.now.since(fencing.shot?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;
-            let minutes = (MIN_FENCE_INTERVAL - age).as_secs() / 60 + 1;
-            let reason = format!(
-                "{name} was just fenced, and will not be fenced again for {minutes} min. If the cause is fixed, run here: {Cleanup}"
-            );
-            Some(SafeguardCheck {
-                safeguard: Safeguard::FenceLimit,
-                subject: format!("fencing of {name}"),
-                result: SafeguardHealth::Failed,
-                reason: Some(reason),
-                age_ms: Some(ms(age)),
-            })
-        })
-    }
-
     /// Lifts the fencing rate limit for all live peers. Returns how many were rate-limited.
     pub(crate) fn reset_fence_limits(&mut self) -> usize {
-        let limited = self.fence_limit_checks().count();
+        let limited = fence_limit_checks(self.context()).count();
         self.peers.values_mut().filter(|peer| peer.is_alive()).for_each(|peer| peer.fencing.shot = None);
         limited
-    }
-
-    /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
-    /// a quorum, only one node gets this far.
-    fn fences_first(&self, peer: &Peer) -> bool {
-        let holds = self.groups.iter().any(|group| group.claim_state().runs());
-        let held =
-            peer.incarnation.beat.as_ref().is_some_and(|beat| beat.claims.iter().any(|claim| claim.state.runs()));
-        self.is_excluded_by_vote(peer) || holds && (!held || self.settings.me < peer.name)
-    }
-
-    /// Whether the peer would fence this node to take over an active group, with no quorum to prevent it.
-    pub(crate) fn could_be_fenced_by(&self, peer: &Peer) -> bool {
-        let serves = |index: usize| self.groups[index].hold().is_some() && self.fitness(index) != Fitness::NoCarrier;
-        let both = [&self.settings.me, &peer.name].into_iter().all(|node| self.settings.fenced.contains(node));
-        both && self.third_voter().is_none() && (0..self.groups.len()).any(serves)
-    }
-
-    fn should_fence(&self, peer: &Peer) -> bool {
-        let waits = |index: usize| {
-            let unfenced = || matches!(safety::examine(self, index), Err(StartBlocker::Unfenced { silent, .. }) if silent == peer.name);
-            self.groups[index].claim_state() == ClaimState::Want && unfenced() || self.grant_awaits_fence(index)
-        };
-        // Always wait for deadtime: fast failure detection is not certain enough to power a node off.
-        let silent = peer.is_gone() && self.clock.due(peer.heard.silence.reaches(self.deadtime()));
-        // There is no fence race while host probes succeed: the peer's probes then succeed too, so it does not fence.
-        let races = || peer.host_probe.outage.is_some_and(|stop| stop.over.is_none()) && self.could_be_fenced_by(peer);
-        silent && !peer.fencing.is_off() && self.may_fence(peer) && (races() || (0..self.groups.len()).any(waits))
     }
 
     /// Starts the fence requests that are due. Must run after groups and replicas are reconciled.
@@ -131,14 +48,14 @@ impl Cluster {
         }
         for node in self.settings.fenced.clone() {
             let Some(peer) = self.peers.get(&node).filter(|peer| peer.fencing.asked.is_none()) else { continue };
-            if !self.should_fence(peer) {
+            if !peer.should_be_fenced(self) {
                 continue;
             }
             let now = self.clock.now;
-            let shoot = !self.was_recently_fenced(peer);
+            let shoot = !peer.was_recently_fenced(&self.clock);
             let (since, pause) = match peer.fencing.attempt {
                 FenceProgress::Failed { at, .. } => (at, RETRY_INTERVAL),
-                _ if self.fences_first(peer) => (now, Duration::ZERO),
+                _ if peer.is_fenced_without_delay(self) => (now, Duration::ZERO),
                 FenceProgress::Wanted { since } => (since, FENCE_DELAY),
                 FenceProgress::None | FenceProgress::Off => (now, FENCE_DELAY),
             };
@@ -174,4 +91,97 @@ impl Cluster {
             Err(_) => {}
         }
     }
+}
+
+impl Peer {
+    /// Explains why the peer has not been fenced. `None` while fencing proceeds normally.
+    pub(crate) fn why_not_fenced(&self, cluster: &Cluster) -> Option<String> {
+        let why = match &self.fencing.attempt {
+            FenceProgress::Failed { why, .. } if self.was_recently_fenced(&cluster.clock) => {
+                format!("a node is fenced at most once in 10 minutes, and {why}")
+            }
+            FenceProgress::Failed { why, .. } => why.clone(),
+            _ if !self.may_be_fenced(cluster) => {
+                "this node does not fence a peer that it has had no contact with since startup".to_owned()
+            }
+            _ => return None,
+        };
+        let name = &self.name;
+        Some(format!(
+            "{name} is unreachable and has not been fenced: {why}; if you are sure that it is off, run: \
+             {TakeoverNow}"
+        ))
+    }
+
+    /// Fencing requires earlier contact or a quorum. Otherwise a fenced node would boot into the same partition and
+    /// fence the survivor.
+    fn may_be_fenced(&self, cluster: &Cluster) -> bool {
+        self.heard.last.is_some() || cluster.quorum.is_excluded_by_vote(cluster.context(), self)
+    }
+
+    fn was_recently_fenced(&self, clock: &CoreClock) -> bool {
+        self.fencing.shot.is_some_and(|at| !clock.due(at + MIN_FENCE_INTERVAL))
+    }
+
+    /// Whether this node fences without delay. The active node goes first; if both are active, the first by name. With
+    /// a quorum, only one node gets this far.
+    fn is_fenced_without_delay(&self, cluster: &Cluster) -> bool {
+        let holds = cluster.groups.iter().any(|group| group.claim_state().runs());
+        let held =
+            self.incarnation.beat.as_ref().is_some_and(|beat| beat.claims.iter().any(|claim| claim.state.runs()));
+        cluster.quorum.is_excluded_by_vote(cluster.context(), self)
+            || holds && (!held || cluster.settings.me < self.name)
+    }
+
+    /// Whether the peer would fence this node to take over an active group, with no quorum to prevent it.
+    pub(super) fn could_fence_us(&self, cluster: &Cluster) -> bool {
+        let serves =
+            |index: usize| cluster.groups[index].hold().is_some() && cluster.fitness(index) != Fitness::NoCarrier;
+        let both = [&cluster.settings.me, &self.name].into_iter().all(|node| cluster.settings.fenced.contains(node));
+        both && cluster.context().third_voter().is_none() && (0..cluster.groups.len()).any(serves)
+    }
+
+    fn should_be_fenced(&self, cluster: &Cluster) -> bool {
+        let waits = |index: usize| {
+            let unfenced = || matches!(safety::examine(cluster, index), Err(StartBlocker::Unfenced { silent, .. }) if silent == self.name);
+            cluster.groups[index].claim_state() == ClaimState::Want && unfenced()
+                || replica::grant_awaits_fence(cluster, index)
+        };
+        // Always wait for deadtime: fast failure detection is not certain enough to power a node off.
+        let silent = self.is_gone() && cluster.clock.due(self.heard.silence.reaches(cluster.deadtime()));
+        // There is no fence race while host probes succeed: the peer's probes then succeed too, so it does not fence.
+        let races = || self.host_probe.outage.is_some_and(|stop| stop.over.is_none()) && self.could_fence_us(cluster);
+        silent
+            && !self.fencing.is_off()
+            && self.may_be_fenced(cluster)
+            && (races() || (0..cluster.groups.len()).any(waits))
+    }
+}
+
+/// Checks that an unreachable node is off, if it has a fence device. Applies to groups without a replica.
+pub(crate) fn is_fenced(cluster: &Cluster, silent: &NodeName) -> Result<(), StartBlocker> {
+    match cluster.peers.get(silent).filter(|_| cluster.settings.fenced.contains(silent)) {
+        Some(peer) if !peer.fencing.is_off() => {
+            Err(StartBlocker::Unfenced { silent: silent.clone(), why: peer.why_not_fenced(cluster) })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// A failed check for each peer that is back, and that this node would not fence again yet.
+pub(crate) fn fence_limit_checks(cx: RuleContext<'_>) -> impl Iterator<Item = SafeguardCheck> {
+    cx.peers.values().filter(|peer| peer.is_alive()).filter_map(|Peer { name, fencing, .. }| {
+        let age = Some(cx.clock.now.since(fencing.shot?)).filter(|age| *age < MIN_FENCE_INTERVAL)?;
+        let minutes = (MIN_FENCE_INTERVAL - age).as_secs() / 60 + 1;
+        let reason = format!(
+            "{name} was just fenced, and will not be fenced again for {minutes} min. If the cause is fixed, run here: {Cleanup}"
+        );
+        Some(SafeguardCheck {
+            safeguard: Safeguard::FenceLimit,
+            subject: format!("fencing of {name}"),
+            result: SafeguardHealth::Failed,
+            reason: Some(reason),
+            age_ms: Some(ms(age)),
+        })
+    })
 }

@@ -2,11 +2,11 @@
 //!
 //! See window/mod.rs for sequence numbers within one incarnation.
 
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, RuleContext};
 use crate::node::FAST_INTERVAL;
 use crate::peer::candidate::JUMP_MAX;
-use crate::peer::detection;
-use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition};
+use crate::peer::{Peer, PeerPresence, PendingIncarnation, SequencePosition, detection};
 use std::time::Duration;
 use systole_types::api::output::{Event, Output};
 use systole_types::message::{Message, MessageBody};
@@ -42,51 +42,21 @@ impl Peer {
         let far = candidate.links().any(|(_, newest)| newest.0.saturating_sub(last.0) > JUMP_MAX);
         (Some(candidate.generation()) == self.incarnation.generation && !far).then_some(candidate)
     }
-}
-
-impl Cluster {
-    pub(crate) fn freshness(&self, message: &Message) -> MessageFreshness {
-        let Some(peer) = self.peers.get(&message.from) else { return MessageFreshness::Old };
-        let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else {
-            return MessageFreshness::Old;
-        };
-        let speaks = matches!(message.body, MessageBody::Status { .. });
-        match peer.incarnation.generation {
-            Some(known) if generation < known => MessageFreshness::Old,
-            Some(known) if generation == known && peer.incarnation.window.has_begun() => {
-                match peer.incarnation.window.place(sequence) {
-                    SequencePosition::Repeated => MessageFreshness::Repeated,
-                    SequencePosition::Late => MessageFreshness::Late,
-                    // After a shutdown, such a jump means that the peer restarted but could not persist a new
-                    // generation.
-                    SequencePosition::Next if peer.incarnation.window.is_far(sequence) && self.would_notice(peer) => {
-                        MessageFreshness::Doubtful
-                    }
-                    // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
-                    // the peer so. Wait for a heartbeat.
-                    SequencePosition::Next if !speaks && !peer.incarnation.window.is_near(sequence) => {
-                        MessageFreshness::Doubtful
-                    }
-                    SequencePosition::Next => MessageFreshness::New,
-                }
-            }
-            Some(known) if generation == known && sequence <= peer.incarnation.floor => MessageFreshness::Old,
-            _ => MessageFreshness::Doubtful,
-        }
-    }
 
     /// Whether the peer's sequence number is known well enough to rule out a large jump within the same incarnation.
-    fn would_notice(&self, peer: &Peer) -> bool {
-        peer.presence == PeerPresence::Left || peer.is_alive() && !self.has_missed(peer)
+    fn has_predictable_sequence(&self, clock: &CoreClock) -> bool {
+        self.presence == PeerPresence::Left || self.is_alive() && !self.was_missed_during_stall(clock)
     }
 
     /// Whether all that the peer sent during our last stall was lost, so that its next sequence number is
     /// unpredictable.
-    fn has_missed(&self, peer: &Peer) -> bool {
-        let before = |woke| peer.heard.last.is_none_or(|heard| heard < woke);
-        !self.clock.stalls.draining && self.clock.stalls.woke.is_some_and(|(woke, _)| before(woke))
+    fn was_missed_during_stall(&self, clock: &CoreClock) -> bool {
+        let before = |woke| self.heard.last.is_none_or(|heard| heard < woke);
+        !clock.stalls.draining && clock.stalls.woke.is_some_and(|(woke, _)| before(woke))
     }
+}
 
+impl Cluster {
     /// Learns from a rejected message which generation the peer expects from us.
     ///
     /// Otherwise two nodes that both lost their state, or both received forged numbers, would reject each other for
@@ -148,7 +118,7 @@ impl Cluster {
         let Some(waited) = waited else { return };
         let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
         for message in waited.into_messages() {
-            match self.freshness(&message) {
+            match freshness(self.context(), &message) {
                 MessageFreshness::New => self.accept(message),
                 MessageFreshness::Late => self.accept_late(message),
                 _ => {}
@@ -176,7 +146,7 @@ impl Cluster {
     /// After a full deadtime a single heartbeat is enough, because it shows that the node is not dead and may still
     /// hold its groups.
     fn try_candidate(&mut self, from: &NodeName) {
-        let timeout = self.max_heartbeat_gap();
+        let timeout = self.context().max_heartbeat_gap();
         let deadtime = self.deadtime();
         let Some(peer) = self.peers.get_mut(from) else { return };
         let Some(candidate) = &peer.candidate else { return };
@@ -269,5 +239,37 @@ impl Cluster {
             })
             .collect();
         nodes.iter().for_each(|node| self.persist_peer(node, true));
+    }
+}
+
+pub(super) fn freshness(cx: RuleContext<'_>, message: &Message) -> MessageFreshness {
+    let Some(peer) = cx.peers.get(&message.from) else { return MessageFreshness::Old };
+    let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else {
+        return MessageFreshness::Old;
+    };
+    let speaks = matches!(message.body, MessageBody::Status { .. });
+    match peer.incarnation.generation {
+        Some(known) if generation < known => MessageFreshness::Old,
+        Some(known) if generation == known && peer.incarnation.window.has_begun() => {
+            match peer.incarnation.window.place(sequence) {
+                SequencePosition::Repeated => MessageFreshness::Repeated,
+                SequencePosition::Late => MessageFreshness::Late,
+                // After a shutdown, such a jump means that the peer restarted but could not persist a new
+                // generation.
+                SequencePosition::Next
+                    if peer.incarnation.window.is_far(sequence) && peer.has_predictable_sequence(cx.clock) =>
+                {
+                    MessageFreshness::Doubtful
+                }
+                // Accepting this jump gives up on the skipped messages, and only an acknowledged heartbeat tells
+                // the peer so. Wait for a heartbeat.
+                SequencePosition::Next if !speaks && !peer.incarnation.window.is_near(sequence) => {
+                    MessageFreshness::Doubtful
+                }
+                SequencePosition::Next => MessageFreshness::New,
+            }
+        }
+        Some(known) if generation == known && sequence <= peer.incarnation.floor => MessageFreshness::Old,
+        _ => MessageFreshness::Doubtful,
     }
 }

@@ -4,55 +4,24 @@
 
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
+use crate::peer::detection::failover_sources;
 use crate::peer::{HostCheckState, HostProbeState, Peer, ProbeOutage, SilenceTimer};
+use crate::replica;
 use std::time::Duration;
 use systole_types::api::network::{ArpProbeMode, HostCheckResult, NetworkRequest};
 use systole_types::api::output::Output;
 use systole_types::message::beat::{Claim, Fitness};
 use systole_types::message::{Message, MessageBody};
-use systole_types::names::is_serial;
-use systole_types::names::{LinkName, NodeName};
+use systole_types::names::{LinkName, NodeName, is_serial};
 use systole_types::probe_schedule::{HostProbeChange, HostProbeProtocol};
 use systole_types::status::HostProbeStatus;
 use systole_types::time::ms;
 
 impl Cluster {
-    /// Whether to probe the peer's host, mainly because this node would take over from it before deadtime.
-    ///
-    /// Groups of a legacy peer do not count, since it would not release them promptly after a stall. With a quorum the
-    /// active node probes too, to notice a partition as early as its peers do.
-    fn wants_host_probe(&self, peer: &Peer) -> bool {
-        let able = self.settings.host_probe
-            && self.incarnation.hands.up
-            && !self.incarnation.is_leaving()
-            && !peer.is_leaving();
-        let sooner =
-            HostProbeProtocol::Icmp.min_detection_time() < self.deadtime() && self.min_fast_timeout(peer).is_ok();
-        // An active node without carrier is about to release the group, and our requests would delay that message on a
-        // serial link.
-        let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
-        let takes =
-            |g: &ManagedGroup| g.is_free() && !g.settings.has_data && peer.claim(g.settings.id).is_some_and(serves);
-        let unprobed = |g: &ManagedGroup| self.probing(g) != ArpProbeMode::On && peer.holds(g.settings.id);
-        let taker = || self.groups.iter().any(takes) && !self.groups.iter().any(unprobed);
-        able && sooner && (taker() || self.may_withdraw() || self.is_primary_for(peer) || self.could_be_fenced_by(peer))
-    }
-
-    /// How long a group may stay here without carrier if a peer probes this host. It must be gone before that peer
-    /// declares us dead.
-    pub(crate) fn host_probe_grace(&self, group: &ManagedGroup) -> Option<Duration> {
-        let taken = self.settings.host_probe && !group.settings.has_data && group.settings.probe == ArpProbeMode::On;
-        let floor = self
-            .judged()
-            .filter(|peer| taken && !peer.is_legacy())
-            .find_map(|peer| self.min_fast_timeout(peer).ok())?;
-        Some((floor.max(HostProbeProtocol::Icmp.min_detection_time()) - HostProbeProtocol::Icmp.pace().period) * 3 / 4)
-    }
-
     /// Sends the hands process the links on which to probe each peer, whenever they change.
     pub(crate) fn update_host_probes(&mut self) {
         let changed = |peer: &Peer| {
-            let wanted = self.wants_host_probe(peer);
+            let wanted = peer.needs_host_probe(self);
             let networks = peer.links.states.iter().filter(|(link, sight)| wanted && sight.up && !is_serial(link));
             let links = networks.map(|(link, _)| link);
             links.clone().ne(&peer.host_probe.links).then(|| (peer.name.clone(), links.cloned().collect()))
@@ -131,25 +100,69 @@ impl Cluster {
             peer.host_probe.lacks_neighbour = !any;
         }
     }
+}
 
-    /// The time from the peer's last probe reply until it is declared dead, if the host probe can decide that.
-    pub(crate) fn host_probe_time(&self, peer: &Peer) -> Option<Duration> {
-        let protocol = peer.host_probe.answers?;
-        let floor = self.min_fast_timeout(peer).ok()?;
-        Some(peer.host_probe_detection_time(protocol, floor).max(self.withdrawal_time(peer, protocol)?))
+impl Peer {
+    /// Whether to probe the peer's host, mainly because this node would take over from it before deadtime.
+    ///
+    /// Groups of a legacy peer do not count, since it would not release them promptly after a stall. With a quorum the
+    /// active node probes too, to notice a partition as early as its peers do.
+    fn needs_host_probe(&self, cluster: &Cluster) -> bool {
+        let able = cluster.settings.host_probe
+            && cluster.incarnation.hands.up
+            && !cluster.incarnation.is_leaving()
+            && !self.is_leaving();
+        let sooner = HostProbeProtocol::Icmp.min_detection_time() < cluster.deadtime()
+            && self.min_fast_timeout(cluster.context(), &cluster.quorum).is_ok();
+        // An active node without carrier is about to release the group, and our requests would delay that message on a
+        // serial link.
+        let serves = |claim: &Claim| claim.state.runs() && claim.fitness != Fitness::NoCarrier;
+        let takes =
+            |g: &ManagedGroup| g.is_free() && !g.settings.has_data && self.claim(g.settings.id).is_some_and(serves);
+        let unprobed =
+            |g: &ManagedGroup| cluster.network.arp_probe_mode(g) != ArpProbeMode::On && self.holds(g.settings.id);
+        let taker = || cluster.groups.iter().any(takes) && !cluster.groups.iter().any(unprobed);
+        able && sooner
+            && (taker()
+                || cluster.quorum.may_withdraw(cluster.context())
+                || replica::is_primary_for(&cluster.groups, self)
+                || self.could_fence_us(cluster))
     }
 
-    pub(crate) fn host_probe_status(&self, peer: &Peer) -> Option<HostProbeStatus> {
-        if peer.host_probe.links.is_empty() {
+    /// The time from the peer's last probe reply until it is declared dead, if the host probe can decide that.
+    pub(crate) fn host_probe_time(&self, cluster: &Cluster) -> Option<Duration> {
+        let protocol = self.host_probe.answers?;
+        let floor = self.min_fast_timeout(cluster.context(), &cluster.quorum).ok()?;
+        Some(self.host_probe_detection_time(protocol, floor).max(self.withdrawal_time(
+            &cluster.settings,
+            &cluster.quorum,
+            protocol,
+        )?))
+    }
+
+    pub(crate) fn host_probe_status(&self, cluster: &Cluster) -> Option<HostProbeStatus> {
+        if self.host_probe.links.is_empty() {
             return None;
         }
-        let floor = self.min_fast_timeout(peer).ok()?;
-        let limit = |by: HostProbeProtocol| peer.host_probe_detection_time(by, floor);
-        let verdict_ms = peer.host_probe.answers.map(limit).filter(|limit| *limit < self.deadtime()).map(ms);
+        let floor = self.min_fast_timeout(cluster.context(), &cluster.quorum).ok()?;
+        let limit = |by: HostProbeProtocol| self.host_probe_detection_time(by, floor);
+        let verdict_ms = self.host_probe.answers.map(limit).filter(|limit| *limit < cluster.deadtime()).map(ms);
         Some(HostProbeStatus {
-            answers: peer.host_probe.answers,
+            answers: self.host_probe.answers,
             verdict_ms,
-            worst_gap_ms: peer.gaps.observed().probe_gap_ms,
+            worst_gap_ms: self.gaps.observed().probe_gap_ms,
         })
+    }
+}
+
+impl ManagedGroup {
+    /// How long a group may stay here without carrier if a peer probes this host. It must be gone before that peer
+    /// declares us dead.
+    pub(crate) fn host_probe_grace(&self, cluster: &Cluster) -> Option<Duration> {
+        let taken = cluster.settings.host_probe && !self.settings.has_data && self.settings.probe == ArpProbeMode::On;
+        let floor = failover_sources(cluster)
+            .filter(|peer| taken && !peer.is_legacy())
+            .find_map(|peer| peer.min_fast_timeout(cluster.context(), &cluster.quorum).ok())?;
+        Some((floor.max(HostProbeProtocol::Icmp.min_detection_time()) - HostProbeProtocol::Icmp.pace().period) * 3 / 4)
     }
 }

@@ -22,8 +22,11 @@ mod window;
 
 pub(crate) use candidate::PendingIncarnation;
 pub(crate) use detection::dead_timeout;
+pub(crate) use detection::failover_sources;
 pub(crate) use fence_state::FenceProgress;
+pub(crate) use fencing::{fence_limit_checks, is_fenced};
 pub(crate) use incarnation::{LivenessProof, PeerIncarnation, PeerProtocol};
+pub(crate) use proof::next_extra_heartbeat;
 pub(crate) use rejected::{RejectedMessages, RejectionStreak};
 pub(crate) use silence::{
     HeartbeatRequests, HostCheckState, HostProbeState, LinkCarrierLoss, PeerLink, PeerLinks, ProbeOutage, SilenceTimer,
@@ -31,6 +34,7 @@ pub(crate) use silence::{
 pub(crate) use window::{ACK_EVERY, ReceiveWindow, SequencePosition};
 
 use crate::node::NodeIdentity;
+use crate::small_map::SmallMap;
 use failed_stops::FailedStops;
 use fence_state::PeerFencing;
 use gaps::GapTracker;
@@ -44,6 +48,9 @@ use systole_types::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
+
+/// The other nodes of the cluster, by name.
+pub(crate) type Peers = SmallMap<NodeName, Peer>;
 
 /// A daemon restart that the peer has announced. Its groups do not fail over until the deadline.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
 //! Proof that a peer is live and receives our messages. Until it has given that proof, only its heartbeats are
 //! processed.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
+use crate::node::HeartbeatSender;
 use crate::peer::{Peer, PeerPresence};
 use std::time::Duration;
 use systole_types::message::{Message, MessageBody};
@@ -38,7 +39,7 @@ impl Cluster {
     pub(crate) fn on_ack(&mut self, message: &Message, acknowledged: Sequence) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
         let Some(peer) = self.peers.get(&message.from) else { return };
-        if addressed && acknowledged > self.proof_above(peer) && acknowledged <= self.sender.last_sequence {
+        if addressed && acknowledged > peer.proof_above(&self.sender) && acknowledged <= self.sender.last_sequence {
             self.prove(&message.from);
         }
     }
@@ -54,16 +55,12 @@ impl Cluster {
         let enough = peer.incarnation.proof.beats >= BEATS_ENOUGH && !peer.incarnation.flow_control;
         let old = peer.is_legacy();
         let Some(peer) = self.peers.get(from) else { return };
-        let newer = Sequence(self.proof_above(peer).0.saturating_add(1));
+        let newer = Sequence(peer.proof_above(&self.sender).0.saturating_add(1));
         if (old && enough)
             || peer.incarnation.has_acknowledged(&self.settings.me, self.incarnation.identity.generation, newer)
         {
             self.prove(from);
         }
-    }
-
-    pub(crate) fn proof_above(&self, peer: &Peer) -> Sequence {
-        self.sender.before_first.max(peer.incarnation.proof.above)
     }
 
     fn prove(&mut self, from: &NodeName) {
@@ -76,25 +73,36 @@ impl Cluster {
         }
     }
 
-    /// Whether extra heartbeats should be sent to get this legacy peer's acknowledgement.
-    pub(crate) fn waits_for_ack(peer: &Peer) -> bool {
-        peer.is_legacy()
-            && peer.incarnation.flow_control
-            && !peer.incarnation.proof.given
-            && peer.incarnation.proof.hurried < EXTRA_HEARTBEATS_MAX
-    }
-
     pub(crate) fn count_extra_heartbeat(&mut self) {
-        for peer in self.peers.values_mut().filter(|p| Self::waits_for_ack(p)) {
+        for peer in self.peers.values_mut().filter(|p| p.waits_for_ack()) {
             peer.incarnation.proof.hurried += 1;
         }
     }
+}
 
-    /// When the next extra heartbeat is due. Sending faster gains nothing: a legacy peer reacts only about once per
-    /// keepalive, and a serial link carries about six heartbeats a second.
-    pub(crate) fn next_extra_heartbeat(&self) -> Option<Moment> {
-        let keepalive = self.keepalive();
-        let pause = (keepalive / 5).clamp(FASTEST, SLOWEST).min(keepalive);
-        self.peers.values().any(Self::waits_for_ack).then(|| self.sender.last_sent_at + pause)
+impl Peer {
+    pub(super) fn proof_above(&self, sender: &HeartbeatSender) -> Sequence {
+        sender.before_first.max(self.incarnation.proof.above)
     }
+
+    /// Whether extra heartbeats should be sent to get this legacy peer's acknowledgement.
+    fn waits_for_ack(&self) -> bool {
+        self.is_legacy()
+            && self.incarnation.flow_control
+            && !self.incarnation.proof.given
+            && self.incarnation.proof.hurried < EXTRA_HEARTBEATS_MAX
+    }
+
+    /// Returns whether the peer has acknowledged our message `number`, or a later one of this incarnation.
+    pub(crate) fn has_acknowledged(&self, cx: RuleContext<'_>, number: Sequence) -> bool {
+        self.incarnation.has_acknowledged(&cx.settings.me, cx.incarnation.identity.generation, number)
+    }
+}
+
+/// When the next extra heartbeat is due. Sending faster gains nothing: a legacy peer reacts only about once per
+/// keepalive, and a serial link carries about six heartbeats a second.
+pub(crate) fn next_extra_heartbeat(cluster: &Cluster) -> Option<Moment> {
+    let keepalive = cluster.keepalive();
+    let pause = (keepalive / 5).clamp(FASTEST, SLOWEST).min(keepalive);
+    cluster.peers.values().any(Peer::waits_for_ack).then(|| cluster.sender.last_sent_at + pause)
 }

@@ -4,10 +4,10 @@
 
 use crate::cluster::Cluster;
 use crate::group::GroupState;
-use crate::node::before_first;
-use crate::peer::detection;
-use crate::peer::freshness::MessageFreshness;
-use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use crate::node::{self, before_first};
+use crate::peer::freshness::{MessageFreshness, freshness};
+use crate::peer::retransmission::is_for_us;
+use crate::peer::{Peer, PeerPresence, PeerProtocol, detection};
 use std::sync::Arc;
 use systole_types::api::output::{Event, Output};
 use systole_types::fastdead::ObservedGaps;
@@ -24,7 +24,7 @@ impl Cluster {
             self.on_own_name(&message);
             return true;
         }
-        if matches!(self.third_voter(), Some(ThirdVoter::Daemon(witness)) if *witness == message.from) {
+        if matches!(self.context().third_voter(), Some(ThirdVoter::Daemon(witness)) if *witness == message.from) {
             self.on_witness_message(&message);
             return true;
         }
@@ -41,7 +41,7 @@ impl Cluster {
         if let MessageBody::Status { beat: Some(beat), .. } = &message.body {
             self.groups.iter_mut().for_each(|group| group.record_epoch(beat));
         }
-        match self.freshness(&message) {
+        match freshness(self.context(), &message) {
             MessageFreshness::Old => self.refuse_old(&message),
             MessageFreshness::Repeated => {
                 self.seen_on(&message.from, link, message.sequence);
@@ -91,8 +91,8 @@ impl Cluster {
         let now = self.clock.now;
         let warntime = self.settings.timing.warntime();
         let known = self.peers.get(&message.from);
-        let limit = known.and_then(|p| self.fast_timeout(p).ok()).map_or(self.deadtime(), |early| early.after);
-        let proof_above = known.map_or(Sequence(0), |p| self.proof_above(p));
+        let limit = known.and_then(|p| p.fast_timeout(self).ok()).map_or(self.deadtime(), |early| early.after);
+        let proof_above = known.map_or(Sequence(0), |p| p.proof_above(&self.sender));
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
         let mut events = Vec::new();
         peer.incarnation.uuid = message.uuid.or(peer.incarnation.uuid);
@@ -134,7 +134,7 @@ impl Cluster {
         let from = message.from.clone();
         self.persist_peer(&from, false);
         self.report_gaps(&from);
-        if self.is_for_us(&message) {
+        if is_for_us(self.context(), &message) {
             self.act_on(message);
             self.note_peer_restart(&from, number);
             self.receive_maintenance(&from, number);
@@ -159,7 +159,7 @@ impl Cluster {
             }
             _ => false,
         };
-        if peer.is_alive() && !history && self.is_for_us(&message) {
+        if peer.is_alive() && !history && is_for_us(self.context(), &message) {
             self.act_on(message);
         }
         self.acknowledge(&from);
@@ -186,9 +186,9 @@ impl Cluster {
     fn on_heartbeat(&mut self, from: &NodeName, number: Sequence, state: NodeState, beat: Option<Arc<Beat>>) {
         // Use half the retry interval, so that each repeated request is answered although the two nodes' timers are out
         // of phase.
-        let again = self.clock.now.since(self.sender.last_sent_at) >= self.fast_interval() / 2;
-        let beat = beat.map(|beat| self.correct_acknowledgement(from, beat));
-        let asked = beat.as_ref().is_some_and(|beat| self.asks_for_answer(beat));
+        let again = self.clock.now.since(self.sender.last_sent_at) >= node::fast_interval(&self.settings) / 2;
+        let beat = beat.map(|beat| correct_acknowledgement(self, from, beat));
+        let asked = beat.as_ref().is_some_and(|beat| self.quorum.asks_for_answer(&self.clock, &self.sender, beat));
         let Some(peer) = self.peers.get_mut(from) else { return };
         let changed = std::mem::replace(&mut peer.state, state) != state;
         peer.incarnation.protocol = if beat.is_some() { PeerProtocol::Claims } else { PeerProtocol::Heartbeat };
@@ -319,23 +319,23 @@ impl Cluster {
             self.outbox.push(Output::PersistGaps { node: node.clone(), observed });
         }
     }
+}
 
-    /// Corrects the acknowledgement in a heartbeat from the first released version.
-    ///
-    /// That version also acknowledges our heartbeat requests, although the preceding heartbeat with a new claim may
-    /// still be queued on a serial link. Such an acknowledgement is replaced with the previous one.
-    fn correct_acknowledgement(&self, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
-        let me = &self.settings.me;
-        let life = self.incarnation.identity.generation;
-        let ours = |h: &PeerAck| h.node == *me && h.generation == life;
-        let named = beat.acks.iter().position(|h| ours(h) && self.sender.is_no_beat(h.sequence));
-        if let Some(place) = named {
-            let before = self.peers.get(from).and_then(|peer| peer.incarnation.beat.as_ref());
-            let sure = before.and_then(|before| before.acks.iter().find(|h| ours(h)));
-            Arc::make_mut(&mut beat).acks[place].sequence = sure.map_or(Sequence(0), |h| h.sequence);
-        }
-        beat
+/// Corrects the acknowledgement in a heartbeat from the first released version.
+///
+/// That version also acknowledges our heartbeat requests, although the preceding heartbeat with a new claim may
+/// still be queued on a serial link. Such an acknowledgement is replaced with the previous one.
+fn correct_acknowledgement(cluster: &Cluster, from: &NodeName, mut beat: Arc<Beat>) -> Arc<Beat> {
+    let me = &cluster.settings.me;
+    let life = cluster.incarnation.identity.generation;
+    let ours = |h: &PeerAck| h.node == *me && h.generation == life;
+    let named = beat.acks.iter().position(|h| ours(h) && cluster.sender.is_no_beat(h.sequence));
+    if let Some(place) = named {
+        let before = cluster.peers.get(from).and_then(|peer| peer.incarnation.beat.as_ref());
+        let sure = before.and_then(|before| before.acks.iter().find(|h| ours(h)));
+        Arc::make_mut(&mut beat).acks[place].sequence = sure.map_or(Sequence(0), |h| h.sequence);
     }
+    beat
 }
 
 /// Whether this heartbeat acknowledges a message that we sent after the peer was marked as gone.

@@ -2,7 +2,7 @@
 //!
 //! See window/mod.rs for the receive window.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::node::RetransmitResponse;
 use crate::peer::PeerProtocol;
 use systole_types::api::output::{Event, Output};
@@ -19,7 +19,7 @@ impl Cluster {
             return;
         }
         self.seen_on(from, link, None);
-        if !self.is_for_us(message) {
+        if !is_for_us(self.context(), message) {
             return;
         }
         match message.body {
@@ -27,15 +27,6 @@ impl Cluster {
             MessageBody::Rexmit { first, last } => self.retransmit(from, first, last),
             MessageBody::RexmitRefused { first, .. } => self.on_retransmission_refused(from, first),
             _ => {}
-        }
-    }
-
-    /// Whether the message is addressed to this node or to all. A UUID takes precedence over a name.
-    pub(crate) fn is_for_us(&self, message: &Message) -> bool {
-        match (message.to_uuid.filter(|uuid| !uuid.is_nil()), &message.to) {
-            (Some(uuid), _) => uuid == self.incarnation.identity.uuid,
-            (None, Some(name)) => *name == self.settings.me,
-            (None, None) => true,
         }
     }
 
@@ -84,5 +75,14 @@ impl Cluster {
             let nodes = self.settings.nodes.clone();
             self.send_to(&question.from, MessageBody::RepNodes { nodes, deleted: Vec::new() });
         }
+    }
+}
+
+/// Whether the message is addressed to this node or to all. A UUID takes precedence over a name.
+pub(super) fn is_for_us(cx: RuleContext<'_>, message: &Message) -> bool {
+    match (message.to_uuid.filter(|uuid| !uuid.is_nil()), &message.to) {
+        (Some(uuid), _) => uuid == cx.incarnation.identity.uuid,
+        (None, Some(name)) => *name == cx.settings.me,
+        (None, None) => true,
     }
 }

@@ -11,14 +11,15 @@
 //! If no neighbour answers, `Carrier` waits for three missed heartbeats. See detection.rs for the conditions common to all
 //! signs, such as the ARP probe, and types/src/fastdead/mod.rs for the timeouts.
 
-use crate::cluster::Cluster;
+use crate::cluster::RuleContext;
 use crate::peer::{HostCheckState, LinkCarrierLoss, Peer, PeerLink, PeerProtocol, SilenceTimer};
+use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::api::network::HostCheckResult;
 use systole_types::fastdead::{HOST_CHECK_TIME, LEARNING_PERIOD_S, PROBE_PAUSE};
-use systole_types::names::LinkName;
-use systole_types::names::is_serial;
+use systole_types::names::{LinkName, is_serial};
 use systole_types::probe_schedule::HostProbeProtocol;
+use systole_types::settings::ClusterSettings;
 use systole_types::status::TimeoutReason;
 use systole_types::time::Moment;
 use systole_types::vote::QuorumRule;
@@ -73,18 +74,6 @@ impl FailureSign {
         FailureSign::LongSilence,
     ];
 
-    /// Evaluates this sign for a peer. `floor` is the minimum timeout from `#@ fastdead`.
-    pub(super) fn read(self, cluster: &Cluster, peer: &Peer, floor: Duration) -> SignEvaluation {
-        let reading = match self {
-            FailureSign::Carrier => cable(cluster, peer),
-            FailureSign::HostProbe => host_probe(cluster, peer, floor),
-            FailureSign::ClosedPort => closed_port(cluster, peer),
-            FailureSign::Expiry => expiry(cluster, peer, floor),
-            FailureSign::LongSilence => Some(SignEvaluation { dead_after: long_silence(cluster, peer), ..NOTHING }),
-        };
-        reading.unwrap_or(NOTHING)
-    }
-
     pub(super) fn verdict(self) -> TimeoutReason {
         match self {
             FailureSign::Carrier => TimeoutReason::Powerless,
@@ -95,9 +84,9 @@ impl FailureSign {
 
     /// How long the host and the service addresses are probed. After carrier loss the daemon is asked first: if it
     /// answers, the ARP rate budget is saved for a power failure that may follow.
-    pub(super) fn probe_time(self, cluster: &Cluster) -> Duration {
+    pub(super) fn probe_time(self, settings: &ClusterSettings) -> Duration {
         match self {
-            FailureSign::Carrier if cluster.settings.continuity => HOST_CHECK_TIME - IN_FLIGHT_TIME,
+            FailureSign::Carrier if settings.continuity => HOST_CHECK_TIME - IN_FLIGHT_TIME,
             _ => HOST_CHECK_TIME,
         }
     }
@@ -110,138 +99,6 @@ impl FailureSign {
             FailureSign::Expiry => Some(peer.heard.host_check.get_or_insert(HostCheckState::Wanted)),
             FailureSign::ClosedPort | FailureSign::LongSilence => None,
         }
-    }
-}
-
-/// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is busy (decision 28).
-fn cable(cluster: &Cluster, peer: &Peer) -> Option<SignEvaluation> {
-    let cut = peer.carrier_loss()?;
-    let timing = &cluster.settings.timing;
-    let suspected = SignEvaluation { request_heartbeat_at: (!peer.is_legacy()).then_some(cut.at), ..NOTHING };
-    // Another link must have carried heartbeats until the carrier dropped. Otherwise both links may simply be broken.
-    let others = peer.links.states.iter().filter(|(link, _)| **link != cut.link && cluster.network.works(link));
-    let heard = others.filter_map(|(_, sight)| sight.last).any(|at| cut.at.since(at) <= timing.suspicion_timeout());
-    if !heard || !can_check_host(cluster, peer, cut.at) {
-        return Some(suspected);
-    }
-    // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (detection.rs).
-    let asked =
-        peer.heard.last.filter(|_| cluster.settings.continuity).map_or(cut.at, |heard| cut.at.max(heard + PROBE_PAUSE));
-    let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cluster));
-    let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
-    let examined = peer.heard.silence.lasting(cut.at + HOST_CHECK_TIME);
-    Some(match cut.host_check {
-        HostCheckState::Wanted | HostCheckState::Running => asking,
-        HostCheckState::Over(HostCheckResult::None { witnessed: true }) => {
-            SignEvaluation { dead_after: Ok(examined), ..asking }
-        }
-        HostCheckState::Over(HostCheckResult::None { witnessed: false }) => {
-            SignEvaluation { dead_after: Ok(examined.max(timing.unconfirmed_timeout())), ..suspected }
-        }
-        HostCheckState::Over(HostCheckResult::Beats | HostCheckResult::ArpOnly | HostCheckResult::Unknown) => suspected,
-    })
-}
-
-/// Evaluates the host probe. A kernel replies even if its processes hang, so a host that stops replying is off, paused
-/// or unreachable (decision 34).
-fn host_probe(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<SignEvaluation> {
-    let stop = peer.host_probe.outage.filter(|stop| stop.over.is_none())?;
-    let suspected = SignEvaluation { request_heartbeat_at: Some(stop.noticed), ..NOTHING };
-    let end =
-        stop.silence.reaches(peer.host_probe_timeout(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
-    let Some(withdrawn) = cluster.withdrawal_time(peer, stop.protocol) else { return Some(suspected) };
-    let end = end.max(stop.silence.reaches(withdrawn));
-    // If a local link has come back since the last heartbeat, the fault may have been ours. After losing all links,
-    // give the switch a deadtime to recover.
-    let steady = peer.heard.last.is_some_and(|heard| heard > cluster.network.reconnected)
-        && cluster.network.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cluster.deadtime());
-    // Request no ARP probes before the host check begins, so that a faster sign can schedule them.
-    let begin = end - HOST_CHECK_TIME;
-    let sooner = end < peer.heard.silence.reaches(cluster.deadtime());
-    if !steady || !sooner || !can_check_host(cluster, peer, stop.noticed) || !cluster.clock.due(begin) {
-        return Some(suspected);
-    }
-    let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
-    Some(match stop.host_check {
-        HostCheckState::Wanted | HostCheckState::Running => asking,
-        // A host that answers ARP, but not for its service addresses, proves that our probes get through.
-        HostCheckState::Over(HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly) => {
-            SignEvaluation { dead_after: Ok(peer.heard.silence.lasting(end)), ..asking }
-        }
-        HostCheckState::Over(_) => suspected,
-    })
-}
-
-/// Whether a failed host check would be meaningful. The peer must have been receiving our heartbeats, and this node
-/// must have had a link since `since`.
-fn can_check_host(cluster: &Cluster, peer: &Peer, since: Moment) -> bool {
-    let connected = cluster.network.connected_since.is_some_and(|at| at <= since);
-    connected
-        && !peer.incarnation.lags
-        && !peer.misses_us()
-        && cluster.incarnation.hands.up
-        && cluster.deadtime() > HOST_CHECK_TIME
-}
-
-/// Evaluates ICMP port unreachable. If the port is closed on every working network link, neither of the peer's
-/// processes is running (decision 25).
-fn closed_port(cluster: &Cluster, peer: &Peer) -> Option<SignEvaluation> {
-    if peer.incarnation.protocol != PeerProtocol::Claims || peer.heard.asked.count < UNANSWERED_MIN {
-        return None;
-    }
-    let refuses = |at: Option<Moment>| at.is_some_and(|at| peer.heard.last.is_some_and(|heard| at > heard));
-    let mut networks = peer.links.states.iter().filter(|(link, sight)| sight.up && !is_serial(link)).peekable();
-    let all = networks.peek().is_some() && networks.all(|(_, sight)| refuses(sight.refused));
-    all.then(|| SignEvaluation { dead_after: Ok(cluster.settings.timing.closed_port_timeout()), ..NOTHING })
-}
-
-/// Evaluates address expiry: the peer's daemon is dead or hangs, and its kernel has removed the service addresses
-/// (decision 14). A hung daemon may resume, so groups with a disk wait for deadtime.
-fn expiry(cluster: &Cluster, peer: &Peer, floor: Duration) -> Option<SignEvaluation> {
-    let timing = cluster.settings.timing;
-    // With a quorum, also wait for the lease, after which a live but unreachable daemon has released its groups.
-    let lease = if cluster.rule() == QuorumRule::Pair { Duration::ZERO } else { timing.lease() };
-    let expiry = floor.max(Duration::from_secs(timing.address_lifetime_s()?.into()).max(lease) + LATE);
-    let once = || cluster.groups.iter().any(|group| group.settings.has_data && peer.holds(group.settings.id));
-    if expiry + HOST_CHECK_TIME >= cluster.deadtime() || peer.is_legacy() || !cluster.incarnation.hands.up || once() {
-        return None;
-    }
-    let asking =
-        SignEvaluation { check_host_at: Some(peer.heard.silence.reaches(expiry - HOST_CHECK_TIME)), ..NOTHING };
-    if !matches!(peer.heard.host_check, Some(HostCheckState::Over(HostCheckResult::Beats | HostCheckResult::ArpOnly))) {
-        return Some(asking);
-    }
-    Some(SignEvaluation {
-        probe_arp_at: Some(peer.heard.silence.reaches(expiry)),
-        dead_after: Ok(expiry + HOST_CHECK_TIME),
-        ..asking
-    })
-}
-
-/// The timeout for a peer that is silent much longer than usual on two independent links.
-fn long_silence(cluster: &Cluster, peer: &Peer) -> Result<Duration, TimeoutReason> {
-    // Unsafe with a quorum, because the active node does not withdraw its addresses on this sign.
-    if cluster.rule() != QuorumRule::Pair {
-        return Err(TimeoutReason::NotEarlier);
-    }
-    let observed = peer.gaps.observed();
-    if observed.for_s < LEARNING_PERIOD_S {
-        return Err(TimeoutReason::Learning);
-    }
-    let limit =
-        cluster.settings.timing.adaptive_timeout(observed, peer.gaps.loss()).ok_or(TimeoutReason::NotEarlier)?;
-    let steady = peer.links.states.iter().filter(|(link, sight)| cluster.is_steady(peer, link, sight));
-    let (links, lines) =
-        steady.fold((0, 0), |(links, lines), (link, _)| (links + 1, lines + u32::from(is_serial(link))));
-    if links < 2 {
-        return Err(TimeoutReason::OneLink);
-    }
-    // Two networks may share a switch, so without a serial link a ping node must confirm our connectivity.
-    let apart = lines > 0 && lines < links;
-    if apart || cluster.pings.answered_within(limit, cluster.clock.now) {
-        Ok(limit)
-    } else {
-        Err(TimeoutReason::Unwitnessed)
     }
 }
 
@@ -271,13 +128,34 @@ impl Peer {
             .as_ref()
             .filter(|cut| self.heard.last.is_some_and(|heard| cut.at + IN_FLIGHT_TIME > heard))
     }
-}
 
-impl Cluster {
+    /// Evaluates one sign of failure. `floor` is the minimum timeout from `#@ fastdead`.
+    pub(super) fn evaluate_sign(
+        &self,
+        cx: RuleContext<'_>,
+        quorum: &QuorumState,
+        sign: FailureSign,
+        floor: Duration,
+    ) -> SignEvaluation {
+        let reading = match sign {
+            FailureSign::Carrier => carrier_loss(cx, self),
+            FailureSign::HostProbe => host_probe(cx, quorum, self, floor),
+            FailureSign::ClosedPort => closed_port(cx.settings, self),
+            FailureSign::Expiry => expiry(cx, quorum, self, floor),
+            FailureSign::LongSilence => Some(SignEvaluation { dead_after: long_silence(cx, quorum, self), ..NOTHING }),
+        };
+        reading.unwrap_or(NOTHING)
+    }
+
     /// With a quorum, the time from the peer's last probe reply until it has withdrawn its addresses; `None` if it
     /// guarantees none. The peer notices a partition at most one probe interval later than this node.
-    pub(super) fn withdrawal_time(&self, peer: &Peer, protocol: HostProbeProtocol) -> Option<Duration> {
-        match self.vote_of(peer).filter(|_| self.rule() != QuorumRule::Pair).map(|word| word.withdrawal_ms) {
+    pub(super) fn withdrawal_time(
+        &self,
+        settings: &ClusterSettings,
+        quorum: &QuorumState,
+        protocol: HostProbeProtocol,
+    ) -> Option<Duration> {
+        match self.vote(settings).filter(|_| quorum.rule(settings) != QuorumRule::Pair).map(|word| word.withdrawal_ms) {
             None => Some(Duration::ZERO),
             Some(0) => None,
             Some(ms) => Some(protocol.pace().period + Duration::from_millis(ms.into()) + PROBE_PAUSE),
@@ -285,21 +163,148 @@ impl Cluster {
     }
 
     /// Whether the link had been up for a minute and carried the peer's last heartbeats.
-    fn is_steady(&self, peer: &Peer, link: &LinkName, sight: &PeerLink) -> bool {
-        let Some(last) = peer.heard.last else { return false };
-        let tolerance = self.keepalive() * 2 + SERIAL_LATENCY;
+    fn is_link_steady(&self, cx: RuleContext<'_>, link: &LinkName, sight: &PeerLink) -> bool {
+        let Some(last) = self.heard.last else { return false };
+        let tolerance = cx.keepalive() * 2 + SERIAL_LATENCY;
         let brought = sight.last.is_some_and(|at| last.since(at) <= tolerance);
         let long = sight.up_since.is_some_and(|at| last.since(at) >= STEADY);
-        let open = self.network.links.get(link).is_some_and(|medium| medium.open);
+        let open = cx.network.links.get(link).is_some_and(|medium| medium.open);
         // Carrier loss at the time of the last heartbeats is not a link fault: a direct link goes down with the peer.
-        let cut = peer.links.carrier_loss.as_ref().is_some_and(|cut| cut.at + tolerance >= last);
-        sight.up && brought && long && open && (cut || !self.network.lacks_carrier(&link.0))
+        let cut = self.links.carrier_loss.as_ref().is_some_and(|cut| cut.at + tolerance >= last);
+        sight.up && brought && long && open && (cut || !cx.network.lacks_carrier(&link.0))
     }
 
     /// The shortest silence among the peer's stable links. A busy serial link lags, and must miss a heartbeat of its
     /// own before it confirms the failure.
-    pub(super) fn silent_from(&self, peer: &Peer) -> SilenceTimer {
-        let steady = peer.links.states.iter().filter(|(link, sight)| self.is_steady(peer, link, sight));
-        steady.map(|(_, sight)| sight.silence).fold(peer.heard.silence, SilenceTimer::shorter)
+    pub(super) fn silent_from(&self, cx: RuleContext<'_>) -> SilenceTimer {
+        let steady = self.links.states.iter().filter(|(link, sight)| self.is_link_steady(cx, link, sight));
+        steady.map(|(_, sight)| sight.silence).fold(self.heard.silence, SilenceTimer::shorter)
     }
+}
+
+/// Evaluates carrier loss. The carrier drops when a host loses power, but not when it hangs or is busy (decision 28).
+fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
+    let cut = peer.carrier_loss()?;
+    let timing = &cx.settings.timing;
+    let suspected = SignEvaluation { request_heartbeat_at: (!peer.is_legacy()).then_some(cut.at), ..NOTHING };
+    // Another link must have carried heartbeats until the carrier dropped. Otherwise both links may simply be broken.
+    let others = peer.links.states.iter().filter(|(link, _)| **link != cut.link && cx.network.works(link));
+    let heard = others.filter_map(|(_, sight)| sight.last).any(|at| cut.at.since(at) <= timing.suspicion_timeout());
+    if !heard || !can_check_host(cx, peer, cut.at) {
+        return Some(suspected);
+    }
+    // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (detection.rs).
+    let asked =
+        peer.heard.last.filter(|_| cx.settings.continuity).map_or(cut.at, |heard| cut.at.max(heard + PROBE_PAUSE));
+    let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cx.settings));
+    let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
+    let examined = peer.heard.silence.lasting(cut.at + HOST_CHECK_TIME);
+    Some(match cut.host_check {
+        HostCheckState::Wanted | HostCheckState::Running => asking,
+        HostCheckState::Over(HostCheckResult::None { witnessed: true }) => {
+            SignEvaluation { dead_after: Ok(examined), ..asking }
+        }
+        HostCheckState::Over(HostCheckResult::None { witnessed: false }) => {
+            SignEvaluation { dead_after: Ok(examined.max(timing.unconfirmed_timeout())), ..suspected }
+        }
+        HostCheckState::Over(HostCheckResult::Beats | HostCheckResult::ArpOnly | HostCheckResult::Unknown) => suspected,
+    })
+}
+
+/// Evaluates the host probe. A kernel replies even if its processes hang, so a host that stops replying is off, paused
+/// or unreachable (decision 34).
+fn host_probe(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Duration) -> Option<SignEvaluation> {
+    let stop = peer.host_probe.outage.filter(|stop| stop.over.is_none())?;
+    let suspected = SignEvaluation { request_heartbeat_at: Some(stop.noticed), ..NOTHING };
+    let end =
+        stop.silence.reaches(peer.host_probe_timeout(stop.protocol, floor)).max(stop.noticed + peer.answer_time());
+    let Some(withdrawn) = peer.withdrawal_time(cx.settings, quorum, stop.protocol) else { return Some(suspected) };
+    let end = end.max(stop.silence.reaches(withdrawn));
+    // If a local link has come back since the last heartbeat, the fault may have been ours. After losing all links,
+    // give the switch a deadtime to recover.
+    let steady = peer.heard.last.is_some_and(|heard| heard > cx.network.reconnected)
+        && cx.network.isolated_until.is_none_or(|at| stop.noticed.since(at) >= cx.deadtime());
+    // Request no ARP probes before the host check begins, so that a faster sign can schedule them.
+    let begin = end - HOST_CHECK_TIME;
+    let sooner = end < peer.heard.silence.reaches(cx.deadtime());
+    if !steady || !sooner || !can_check_host(cx, peer, stop.noticed) || !cx.clock.due(begin) {
+        return Some(suspected);
+    }
+    let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
+    Some(match stop.host_check {
+        HostCheckState::Wanted | HostCheckState::Running => asking,
+        // A host that answers ARP, but not for its service addresses, proves that our probes get through.
+        HostCheckState::Over(HostCheckResult::None { witnessed: true } | HostCheckResult::ArpOnly) => {
+            SignEvaluation { dead_after: Ok(peer.heard.silence.lasting(end)), ..asking }
+        }
+        HostCheckState::Over(_) => suspected,
+    })
+}
+
+/// Whether a failed host check would be meaningful. The peer must have been receiving our heartbeats, and this node
+/// must have had a link since `since`.
+fn can_check_host(cx: RuleContext<'_>, peer: &Peer, since: Moment) -> bool {
+    let connected = cx.network.connected_since.is_some_and(|at| at <= since);
+    connected
+        && !peer.incarnation.lags
+        && !peer.misses_us()
+        && cx.incarnation.hands.up
+        && cx.deadtime() > HOST_CHECK_TIME
+}
+
+/// Evaluates ICMP port unreachable. If the port is closed on every working network link, neither of the peer's
+/// processes is running (decision 25).
+fn closed_port(settings: &ClusterSettings, peer: &Peer) -> Option<SignEvaluation> {
+    if peer.incarnation.protocol != PeerProtocol::Claims || peer.heard.asked.count < UNANSWERED_MIN {
+        return None;
+    }
+    let refuses = |at: Option<Moment>| at.is_some_and(|at| peer.heard.last.is_some_and(|heard| at > heard));
+    let mut networks = peer.links.states.iter().filter(|(link, sight)| sight.up && !is_serial(link)).peekable();
+    let all = networks.peek().is_some() && networks.all(|(_, sight)| refuses(sight.refused));
+    all.then(|| SignEvaluation { dead_after: Ok(settings.timing.closed_port_timeout()), ..NOTHING })
+}
+
+/// Evaluates address expiry: the peer's daemon is dead or hangs, and its kernel has removed the service addresses
+/// (decision 14). A hung daemon may resume, so groups with a disk wait for deadtime.
+fn expiry(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer, floor: Duration) -> Option<SignEvaluation> {
+    let timing = cx.settings.timing;
+    // With a quorum, also wait for the lease, after which a live but unreachable daemon has released its groups.
+    let lease = if quorum.rule(cx.settings) == QuorumRule::Pair { Duration::ZERO } else { timing.lease() };
+    let expiry = floor.max(Duration::from_secs(timing.address_lifetime_s()?.into()).max(lease) + LATE);
+    let once = || cx.groups.iter().any(|group| group.settings.has_data && peer.holds(group.settings.id));
+    if expiry + HOST_CHECK_TIME >= cx.deadtime() || peer.is_legacy() || !cx.incarnation.hands.up || once() {
+        return None;
+    }
+    let asking =
+        SignEvaluation { check_host_at: Some(peer.heard.silence.reaches(expiry - HOST_CHECK_TIME)), ..NOTHING };
+    if !matches!(peer.heard.host_check, Some(HostCheckState::Over(HostCheckResult::Beats | HostCheckResult::ArpOnly))) {
+        return Some(asking);
+    }
+    Some(SignEvaluation {
+        probe_arp_at: Some(peer.heard.silence.reaches(expiry)),
+        dead_after: Ok(expiry + HOST_CHECK_TIME),
+        ..asking
+    })
+}
+
+/// The timeout for a peer that is silent much longer than usual on two independent links.
+fn long_silence(cx: RuleContext<'_>, quorum: &QuorumState, peer: &Peer) -> Result<Duration, TimeoutReason> {
+    // Unsafe with a quorum, because the active node does not withdraw its addresses on this sign.
+    if quorum.rule(cx.settings) != QuorumRule::Pair {
+        return Err(TimeoutReason::NotEarlier);
+    }
+    let observed = peer.gaps.observed();
+    if observed.for_s < LEARNING_PERIOD_S {
+        return Err(TimeoutReason::Learning);
+    }
+    let limit = cx.settings.timing.adaptive_timeout(observed, peer.gaps.loss()).ok_or(TimeoutReason::NotEarlier)?;
+    let steady = peer.links.states.iter().filter(|(link, sight)| peer.is_link_steady(cx, link, sight));
+    let (links, lines) =
+        steady.fold((0, 0), |(links, lines), (link, _)| (links + 1, lines + u32::from(is_serial(link))));
+    if links < 2 {
+        return Err(TimeoutReason::OneLink);
+    }
+    // Two networks may share a switch, so without a serial link a ping node must confirm our connectivity.
+    let apart = lines > 0 && lines < links;
+    if apart || cx.pings.answered_within(limit, cx.clock.now) { Ok(limit) } else { Err(TimeoutReason::Unwitnessed) }
 }

@@ -4,8 +4,8 @@
 //! are in contact again. No majority can then form against that node, so it needs no lease. See transitions.rs for how the
 //! promise is persisted.
 
-use super::RulePersistence;
-use crate::cluster::Cluster;
+use super::{QuorumState, RulePersistence};
+use crate::cluster::RuleContext;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
@@ -17,72 +17,75 @@ pub(super) fn stays(peer: &Peer) -> bool {
     peer.is_alive() && !peer.is_leaving()
 }
 
-impl Cluster {
+impl QuorumState {
     /// Whether a node can give up its vote at shutdown. In a pair with a witness, both nodes must support that.
-    fn knows_promises(&self) -> bool {
-        let both_know = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
-        self.rule() == QuorumRule::Majority && (self.third_voter() == Some(&ThirdVoter::Node) || both_know)
-    }
-
-    /// Will a single node remain when this one has left? In a pair this node must have released everything first, since the witness
-    /// would go on renewing its lease.
-    fn leaves_one_node(&self) -> bool {
-        if self.settings.is_pair() {
-            !self.groups.iter().any(|group| group.claim_state().is_held())
-        } else {
-            self.peers.values().any(Peer::is_gone)
-        }
+    fn knows_promises(&self, cx: RuleContext<'_>) -> bool {
+        let both_know = cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx));
+        self.rule(cx.settings) == QuorumRule::Majority && (cx.third_voter() == Some(&ThirdVoter::Node) || both_know)
     }
 
     /// The node that this one should promise not to vote against, if any.
-    pub(super) fn next_spared(&self) -> Option<NodeIndex> {
-        let spared = self.quorum.agreed.spares;
-        let leaves = self.incarnation.is_leaving();
+    pub(super) fn next_spared(&self, cx: RuleContext<'_>) -> Option<NodeIndex> {
+        let spared = self.agreed.spares;
+        let leaves = cx.incarnation.is_leaving();
         if spared.is_some() {
             let heard_us =
-                |peer: &Peer| Some(self.node_index(&peer.name)) == spared && self.answered_by(peer).is_some();
-            return spared.filter(|_| leaves || !self.peers.values().any(heard_us));
+                |peer: &Peer| Some(cx.node_index(&peer.name)) == spared && self.answered_by(cx, peer).is_some();
+            return spared.filter(|_| leaves || !cx.peers.values().any(heard_us));
         }
-        let alone = leaves && self.knows_promises() && self.leaves_one_node();
-        let last = self.peers.values().find(|peer| alone && stays(peer)).map(|peer| self.node_index(&peer.name));
-        last.filter(|last| self.quorum.ballot.out != Some(*last))
+        let alone = leaves && self.knows_promises(cx) && leaves_one_node(cx);
+        let last = cx.peers.values().find(|peer| alone && stays(peer)).map(|peer| cx.node_index(&peer.name));
+        last.filter(|last| self.ballot.out != Some(*last))
     }
 
     /// Whether the shutdown must wait for the promise to be persisted, so that the last node receives it.
-    pub(crate) fn is_promising(&self) -> bool {
-        self.knows_promises()
-            && matches!(self.quorum.disk, RulePersistence::Writing(since) if !self.clock.due(since + PERSIST_TIMEOUT))
+    pub(crate) fn is_promising(&self, cx: RuleContext<'_>) -> bool {
+        self.knows_promises(cx)
+            && matches!(self.disk, RulePersistence::Writing(since) if !cx.clock.due(since + PERSIST_TIMEOUT))
     }
 
     /// Accepts a departing peer's promise, only at the moment it arrives. The promise ends when any peer returns, since
     /// that peer may then hold groups.
-    pub(super) fn reconcile_last_node(&mut self) {
-        let me = Some(self.node_index(&self.settings.me));
-        let now = Some(self.clock.now);
+    pub(super) fn reconcile_last_node(&mut self, cx: RuleContext<'_>) {
+        let me = Some(cx.node_index(&cx.settings.me));
+        let now = Some(cx.clock.now);
         let promises = |peer: &Peer| {
-            let fresh = peer.heard.last == now && self.answered_by(peer) >= Some(self.clock.now - self.deadtime());
-            fresh && self.vote_of(peer).is_some_and(|word| word.spares == me)
+            let fresh = peer.heard.last == now && self.answered_by(cx, peer) >= Some(cx.clock.now - cx.deadtime());
+            fresh && peer.vote(cx.settings).is_some_and(|word| word.spares == me)
         };
-        let promised =
-            self.knows_promises() && self.quorum.agreed.spares.is_none() && self.peers.values().any(promises);
-        let before = self.quorum.overridden;
-        let company = self.peers.values().any(stays);
-        self.quorum.overridden = (before || promised) && !company;
-        self.quorum.spared = (self.quorum.spared || promised) && !company && self.is_extended();
+        let promised = self.knows_promises(cx) && self.agreed.spares.is_none() && cx.peers.values().any(promises);
+        let before = self.overridden;
+        let company = cx.peers.values().any(stays);
+        self.overridden = (before || promised) && !company;
+        self.spared = (self.spared || promised) && !company && cx.uses_extended_votes();
         if before && company {
             // Start a lease now. The returning peer has not replied yet, but its timeout for this node cannot have
             // started earlier.
-            self.quorum.by_node = now;
+            self.by_node = now;
         }
     }
 
     /// The node that has promised not to vote against the unreachable peer.
-    pub(super) fn spared_by(&self, silent: &Peer) -> Option<&systole_types::NodeName> {
-        let seat = Some(self.node_index(&silent.name));
-        let other = self
+    pub(super) fn spared_by<'a>(
+        &'a self,
+        cx: RuleContext<'a>,
+        silent: &'a Peer,
+    ) -> Option<&'a systole_types::NodeName> {
+        let seat = Some(cx.node_index(&silent.name));
+        let other = cx
             .peers
             .values()
-            .find(|peer| peer.is_alive() && self.vote_of(peer).is_some_and(|word| word.spares == seat));
-        if self.quorum.agreed.spares == seat { Some(&self.settings.me) } else { other.map(|peer| &peer.name) }
+            .find(|peer| peer.is_alive() && peer.vote(cx.settings).is_some_and(|word| word.spares == seat));
+        if self.agreed.spares == seat { Some(&cx.settings.me) } else { other.map(|peer| &peer.name) }
+    }
+}
+
+/// Will a single node remain when this one has left? In a pair this node must have released everything first, since the witness
+/// would go on renewing its lease.
+fn leaves_one_node(cx: RuleContext<'_>) -> bool {
+    if cx.settings.is_pair() {
+        !cx.groups.iter().any(|group| group.claim_state().is_held())
+    } else {
+        cx.peers.values().any(Peer::is_gone)
     }
 }

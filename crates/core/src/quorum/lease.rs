@@ -6,15 +6,16 @@
 //!
 //! See peer/signs.rs for the signs, and group/addresses.rs for address lifetimes.
 
-use super::RulePersistence;
 use super::last_node::stays;
-use crate::cluster::Cluster;
-use crate::group::{Interruption, ManagedGroup, StopReason};
+use super::{QuorumState, RulePersistence};
+use crate::cluster::{OutputQueue, RuleContext};
+use crate::group::{Interruption, ManagedGroup};
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::network::ArpProbeMode;
 use systole_types::api::output::Event;
 use systole_types::message::beat::ClaimState;
+use systole_types::settings::ClusterSettings;
 use systole_types::time::{Moment, ms32};
 use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 
@@ -22,184 +23,225 @@ use systole_types::vote::{NodeIndex, QuorumRule, ThirdVoter};
 /// host probe could trigger a failover.
 const WITHDRAWAL_GRACE: Duration = Duration::from_millis(80);
 
-impl Cluster {
-    /// The start of the lease. `None` if no lease is needed; `Some(None)` if one is needed and no voter has replied
-    /// yet.
-    pub(crate) fn lease_from(&self) -> Option<Option<Moment>> {
-        if self.quorum.overridden {
-            return None;
-        }
-        self.rule().lease_from(self.quorum.by_node, self.quorum.by_witness)
+/// This node's lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lease {
+    /// No quorum is in force, or it is overridden.
+    NotNeeded,
+    /// A lease is needed, and no voter has replied yet.
+    Missing,
+    /// The lease was last renewed at this time. It may have expired since.
+    Since(Moment),
+}
+
+impl Lease {
+    pub(crate) fn is_needed(self) -> bool {
+        self != Lease::NotNeeded
     }
 
-    pub(crate) fn has_lease(&self) -> bool {
-        self.lease_from().is_none_or(|from| self.is_lease_valid(from))
+    pub(crate) fn start(self) -> Option<Moment> {
+        match self {
+            Lease::Since(start) => Some(start),
+            Lease::NotNeeded | Lease::Missing => None,
+        }
+    }
+}
+
+/// The result of checking the lease, which holds for all groups during one reconciliation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LeaseCheck {
+    /// The lease is valid, or none is needed.
+    leased: bool,
+    /// This node may be cut off, and must withdraw its service addresses.
+    withdraws: bool,
+}
+
+/// What the lease requires the cluster to do with a group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LeaseAction {
+    /// Stop the group, because a peer may take it over.
+    GiveUp,
+    /// The withdrawn addresses may return, unless a peer has taken the group meanwhile.
+    RestoreAddresses,
+}
+
+impl QuorumState {
+    pub(crate) fn lease(&self, settings: &ClusterSettings) -> Lease {
+        if self.overridden { Lease::NotNeeded } else { self.lease_without_override(settings) }
+    }
+
+    fn lease_without_override(&self, settings: &ClusterSettings) -> Lease {
+        self.rule(settings)
+            .lease_from(self.by_node, self.by_witness)
+            .map_or(Lease::NotNeeded, |start| start.map_or(Lease::Missing, Lease::Since))
+    }
+
+    pub(crate) fn has_lease(&self, cx: RuleContext<'_>) -> bool {
+        let lease = self.lease(cx.settings);
+        !lease.is_needed() || is_lease_valid(cx, lease.start())
     }
 
     /// Whether the quorum allows this node to add service addresses now.
-    pub(crate) fn may_start(&self) -> bool {
-        self.has_lease() && self.quorum.withheld.is_empty()
-    }
-
-    fn is_lease_valid(&self, from: Option<Moment>) -> bool {
-        from.is_some_and(|from| !self.clock.due(from + self.settings.timing.lease()))
+    pub(crate) fn may_start(&self, cx: RuleContext<'_>) -> bool {
+        self.has_lease(cx) && self.withheld.is_empty()
     }
 
     /// Whether the lease has been due for renewal for at least `by`.
-    pub(super) fn is_lease_old(&self, by: Duration) -> bool {
-        if self.quorum.spared {
+    pub(super) fn is_lease_old(&self, cx: RuleContext<'_>, by: Duration) -> bool {
+        if self.spared {
             return false;
         }
-        let from = self.rule().lease_from(self.quorum.by_node, self.quorum.by_witness);
-        from.is_some_and(|from| from.is_none_or(|from| self.clock.due(from + self.settings.timing.renewal() + by)))
-    }
-
-    /// The start of the kernel's lifetime for the service addresses, after a heartbeat sent at `said`.
-    pub fn lifetime_from(&self, said: Moment) -> Moment {
-        let lag = self.settings.timing.lifetime_lag();
-        self.lease_from().map_or(said, |from| from.map_or(Moment::default(), |from| said.min(from + lag)))
+        match self.lease_without_override(cx.settings) {
+            Lease::NotNeeded => false,
+            Lease::Missing => true,
+            Lease::Since(start) => cx.clock.due(start + cx.settings.timing.renewal() + by),
+        }
     }
 
     /// Whether a peer could take the group by fast failure detection, so that this node must withdraw its addresses
     /// when cut off.
-    pub(crate) fn withdraws_when_cut_off(&self, group: &ManagedGroup) -> bool {
+    fn withdraws_when_cut_off(&self, cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
         let early = !group.settings.has_data && group.settings.probe == ArpProbeMode::On;
-        early && group.has_addresses() && self.rule() != QuorumRule::Pair && !self.is_exempt_from_lease(group)
+        early && group.has_addresses() && self.rule(cx.settings) != QuorumRule::Pair && !is_exempt_from_lease(cx, group)
     }
 
-    pub(crate) fn may_withdraw(&self) -> bool {
-        self.groups.iter().any(|group| self.withdraws_when_cut_off(group))
-    }
-
-    /// Whether all nodes know that the group is in maintenance. No peer takes it over then, so it needs no lease.
-    fn is_exempt_from_lease(&self, group: &ManagedGroup) -> bool {
-        self.is_maintained(group.settings.id) && self.peers.values().all(|peer| self.follows_our_maintenance(peer))
-    }
-
-    fn withdrawal_grace(&self) -> Option<Duration> {
-        // A higher `fastdead` minimum delays failover, so the active node can wait longer too.
-        Some(WITHDRAWAL_GRACE.max(self.settings.timing.fastdead().floor()? / 2))
+    pub(crate) fn may_withdraw(&self, cx: RuleContext<'_>) -> bool {
+        cx.groups.iter().any(|group| self.withdraws_when_cut_off(cx, group))
     }
 
     /// The value for [`Vote::withdrawal_ms`](systole_types::vote::Vote::withdrawal_ms). Peers rely on it, so it is 0 unless the host
     /// probe works for every live peer.
-    pub(super) fn withdrawal_ms(&self) -> u32 {
+    pub(super) fn withdrawal_ms(&self, cx: RuleContext<'_>) -> u32 {
         let noticed = |peer: &Peer| peer.host_probe.answers.map(|protocol| protocol.pace().missing_after());
-        let mut living = self.peers.values().filter(|peer| peer.is_alive()).map(noticed);
+        let mut living = cx.peers.values().filter(|peer| peer.is_alive()).map(noticed);
         let slowest = living.try_fold(Duration::ZERO, |slowest, noticed| Some(slowest.max(noticed?)));
-        match (slowest, self.withdrawal_grace()) {
-            (Some(noticed), Some(respite)) if self.may_withdraw() => ms32(noticed + respite),
+        match (slowest, withdrawal_grace(cx.settings)) {
+            (Some(noticed), Some(grace)) if self.may_withdraw(cx) => ms32(noticed + grace),
             _ => 0,
         }
     }
 
     /// Records an operator's assertion that both other voters are down. It applies once this node has lost them too,
     /// and until one responds.
-    pub(crate) fn override_quorum(&mut self) {
-        self.quorum.override_requested = (self.rule() != QuorumRule::Pair).then_some(self.clock.now);
-        if self.quorum.agreed.spares.take().is_some() {
-            self.quorum.disk = RulePersistence::Unknown;
+    pub(crate) fn override_quorum(&mut self, cx: RuleContext<'_>) {
+        self.override_requested = (self.rule(cx.settings) != QuorumRule::Pair).then_some(cx.clock.now);
+        if self.agreed.spares.take().is_some() {
+            self.disk = RulePersistence::Unknown;
         }
     }
 
     /// Whether the witness has recently granted or refused a lease.
-    fn has_witness_voted(&self) -> bool {
-        let me = Some(NodeIndex::of(&self.settings.me, &self.settings.nodes));
-        let refused = self.quorum.store.barred || self.quorum.witness.out == me;
-        let answered = self.rule() == QuorumRule::Majority && self.is_lease_valid(self.quorum.by_witness);
-        answered || refused && !self.is_witness_lost()
+    fn has_witness_voted(&self, cx: RuleContext<'_>) -> bool {
+        let me = Some(NodeIndex::of(&cx.settings.me, &cx.settings.nodes));
+        let refused = self.store.barred || self.witness.out == me;
+        let answered = self.rule(cx.settings) == QuorumRule::Majority && is_lease_valid(cx, self.by_witness);
+        answered || refused && !self.is_witness_lost(cx)
     }
 
     /// Whether the entry that excludes this node already existed when the store became reachable again. It may be from
     /// an old failover; a live peer would keep creating entries.
-    pub(super) fn is_barred_by_old_number(&self) -> bool {
-        let row = &self.quorum.store;
-        let contact = &self.quorum.witness;
-        self.is_extended() && row.barred && contact.steady_since.is_none_or(|since| row.moved <= since)
+    pub(super) fn is_barred_by_old_number(&self, cx: RuleContext<'_>) -> bool {
+        let row = &self.store;
+        let contact = &self.witness;
+        cx.uses_extended_votes() && row.barred && contact.steady_since.is_none_or(|since| row.moved <= since)
     }
 
-    fn reconcile_quorum_override(&mut self) {
-        let Some(said) = self.quorum.override_requested else { return };
-        let mut heard = self.peers.values().map(|peer| peer.heard.last).chain([self.quorum.witness.answered]);
+    fn reconcile_override(&mut self, cx: RuleContext<'_>) {
+        let Some(said) = self.override_requested else { return };
+        let mut heard = cx.peers.values().map(|peer| peer.heard.last).chain([self.witness.answered]);
         // A reachable witness prevents the override even without a vote: a standby only reads the store, which may yet
         // show that the active node is alive.
-        let has_witness = self.rule() == QuorumRule::Majority && self.third_voter() != Some(&ThirdVoter::Node);
-        let may_vote = has_witness && self.is_agreed_store() && !self.is_witness_lost();
+        let has_witness = self.rule(cx.settings) == QuorumRule::Majority && cx.third_voter() != Some(&ThirdVoter::Node);
+        let may_vote = has_witness && self.is_agreed_store() && !self.is_witness_lost(cx);
         if heard.any(|at| at > Some(said)) {
-            self.quorum.override_requested = None;
-        } else if !may_vote && !self.has_witness_voted() && !self.peers.values().any(stays) {
-            self.quorum.override_requested = None;
-            self.quorum.overridden = true;
+            self.override_requested = None;
+        } else if !may_vote && !self.has_witness_voted(cx) && !cx.peers.values().any(stays) {
+            self.override_requested = None;
+            self.overridden = true;
         }
     }
 
-    pub(super) fn reconcile_lease(&mut self) {
-        self.reconcile_quorum_override();
-        if self.has_witness_voted() && !self.quorum.spared && !self.is_barred_by_old_number() {
-            self.quorum.overridden = false;
+    /// Updates the override and the signs of failure. `None` if the groups must not be judged yet.
+    pub(crate) fn check_lease(&mut self, cx: RuleContext<'_>) -> Option<LeaseCheck> {
+        self.reconcile_override(cx);
+        if self.has_witness_voted(cx) && !self.spared && !self.is_barred_by_old_number(cx) {
+            self.overridden = false;
         }
         // Messages queued during a stall may renew the lease, so process them first.
-        if self.clock.stalls.draining {
-            return;
+        if cx.clock.stalls.draining {
+            return None;
         }
-        let leased = self.has_lease();
-        let withdraws = self.update_withdrawal();
-        for index in 0..self.groups.len() {
-            let group = &self.groups[index];
-            // Give up a group that is starting or stopping: a start would add the addresses again, and a stop no longer
-            // needs them.
-            let busy = withdraws && self.withdraws_when_cut_off(group) && group.claim_state() != ClaimState::Running;
-            // Keep a group that is suspended after a stall: its addresses are already removed, and the peer's reply
-            // will renew the lease.
-            let suspension = group.hold().and_then(|hold| hold.suspension);
-            let is_waking = suspension.is_some_and(|suspension| suspension.cause == Interruption::Stall);
-            let returns = !withdraws && self.quorum.withholds(group.settings.id);
-            if group.has_addresses() && !self.is_exempt_from_lease(group) && (!leased || busy) && !is_waking {
-                self.give_up(index, &StopReason::NoQuorum);
-            } else if returns
-                && self.can_suspend(group)
-                && self.peers.values().any(|peer| peer.holds(group.settings.id))
-            {
-                self.suspend_briefly(index, Interruption::NoQuorum);
-            }
+        Some(LeaseCheck { leased: self.has_lease(cx), withdraws: self.update_withdrawal(cx) })
+    }
+
+    pub(crate) fn lease_action(
+        &self,
+        cx: RuleContext<'_>,
+        group: &ManagedGroup,
+        check: LeaseCheck,
+    ) -> Option<LeaseAction> {
+        let LeaseCheck { leased, withdraws } = check;
+        // Give up a group that is starting or stopping: a start would add the addresses again, and a stop no longer
+        // needs them.
+        let busy = withdraws && self.withdraws_when_cut_off(cx, group) && group.claim_state() != ClaimState::Running;
+        // Keep a group that is suspended after a stall: its addresses are already removed, and the peer's reply
+        // will renew the lease.
+        let suspension = group.hold().and_then(|hold| hold.suspension);
+        let is_waking = suspension.is_some_and(|suspension| suspension.cause == Interruption::Stall);
+        let returns = !withdraws && self.withholds(group.settings.id);
+        if group.has_addresses() && !is_exempt_from_lease(cx, group) && (!leased || busy) && !is_waking {
+            Some(LeaseAction::GiveUp)
+        } else {
+            returns.then_some(LeaseAction::RestoreAddresses)
         }
-        let withheld = self.groups.iter().filter(|group| withdraws && self.withdraws_when_cut_off(group));
+    }
+
+    /// Updates the list of groups whose addresses are withdrawn. Returns true if it has changed.
+    pub(crate) fn update_withheld(&mut self, cx: RuleContext<'_>, check: LeaseCheck, outbox: &mut OutputQueue) -> bool {
+        let LeaseCheck { leased, withdraws } = check;
+        let withheld = cx.groups.iter().filter(|group| withdraws && self.withdraws_when_cut_off(cx, group));
         let withheld: Vec<_> = withheld.map(|group| group.settings.id).collect();
-        if withheld != self.quorum.withheld {
-            // Do not report the addresses as restored if their groups were given up meanwhile.
-            if withheld.is_empty() != self.quorum.withheld.is_empty() && leased && self.may_withdraw() {
-                self.emit(Event::QuorumLost { over: withheld.is_empty() });
-            }
-            self.quorum.withheld = withheld;
-            self.send_withheld();
+        if withheld == self.withheld {
+            return false;
         }
+        // Do not report the addresses as restored if their groups were given up meanwhile.
+        if withheld.is_empty() != self.withheld.is_empty() && leased && self.may_withdraw(cx) {
+            outbox.emit(Event::QuorumLost { over: withheld.is_empty() });
+        }
+        self.withheld = withheld;
+        true
     }
 
     /// Tracks signs of failure after which no voter has replied. Returns true while the addresses must be withdrawn.
-    fn update_withdrawal(&mut self) -> bool {
-        let (Some(from), Some(respite)) = (self.lease_from().filter(|_| self.may_withdraw()), self.withdrawal_grace())
-        else {
-            self.quorum.doubt = None;
+    fn update_withdrawal(&mut self, cx: RuleContext<'_>) -> bool {
+        let lease = self.lease(cx.settings);
+        let grace = if lease.is_needed() && self.may_withdraw(cx) { withdrawal_grace(cx.settings) } else { None };
+        let Some(grace) = grace else {
+            self.doubt = None;
             return false;
         };
-        let unanswered = |at: &Moment| from < Some(*at);
-        let signs = self.peers.values().filter_map(|peer| self.first_sign(peer)).chain(self.quorum.probes_lost);
+        let unanswered = |at: &Moment| lease.start() < Some(*at);
+        let signs = cx.peers.values().filter_map(|peer| peer.first_sign(cx, self)).chain(self.probes_lost);
         let signs = signs.filter(unanswered).min();
         // Forget a sign of failure that clears within the grace period. After that the peer may have taken over, so
         // only a reply clears it.
-        let before = self.quorum.doubt.filter(unanswered);
-        let before = before.filter(|at| signs.is_some() || self.clock.now >= *at + respite);
-        self.quorum.doubt = before.or(signs);
-        self.quorum.doubt.is_some_and(|at| self.clock.due(at + respite))
+        let before = self.doubt.filter(unanswered);
+        let before = before.filter(|at| signs.is_some() || cx.clock.now >= *at + grace);
+        self.doubt = before.or(signs);
+        self.doubt.is_some_and(|at| cx.clock.due(at + grace))
     }
+}
 
-    /// Gives up a group whose addresses are withdrawn. Call this before restarting its services, which would add the
-    /// addresses again.
-    pub(crate) fn give_up_if_withheld(&mut self, index: usize) {
-        if let Some(suspension) = self.groups[index].hold().and_then(|hold| hold.suspension) {
-            self.give_up(index, &suspension.cause.reason_to_stop());
-        } else if self.quorum.withholds(self.groups[index].settings.id) {
-            self.give_up(index, &StopReason::NoQuorum);
-        }
-    }
+fn is_lease_valid(cx: RuleContext<'_>, from: Option<Moment>) -> bool {
+    from.is_some_and(|from| !cx.clock.due(from + cx.settings.timing.lease()))
+}
+
+/// Whether all nodes know that the group is in maintenance. No peer takes it over then, so it needs no lease.
+fn is_exempt_from_lease(cx: RuleContext<'_>, group: &ManagedGroup) -> bool {
+    cx.maintenance.covers(group.settings.id) && cx.peers.values().all(|peer| cx.maintenance.is_followed_by(peer))
+}
+
+fn withdrawal_grace(settings: &ClusterSettings) -> Option<Duration> {
+    // A higher `fastdead` minimum delays failover, so the active node can wait longer too.
+    Some(WITHDRAWAL_GRACE.max(settings.timing.fastdead().floor()? / 2))
 }

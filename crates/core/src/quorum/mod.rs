@@ -17,14 +17,15 @@ mod store_view;
 mod transitions;
 pub(crate) mod witness;
 
+pub(crate) use exclusion::misses_too;
+pub(crate) use lease::{Lease, LeaseAction};
+
 use ballot::Ballot;
 use challenge::state::ChallengeState;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use std::time::Duration;
 use store_view::StoreView;
 use systole_types::names::{GroupId, Sequence};
-use systole_types::settings::timing::Timing;
 use systole_types::time::Moment;
 use systole_types::vote::{NodeIndex, QuorumRecord, Vote};
 

@@ -2,8 +2,10 @@
 //! votes.
 
 use super::store_view::StoreIntent;
-use crate::cluster::Cluster;
-use crate::node::FAST_INTERVAL;
+use crate::cluster::{OutputQueue, RuleContext};
+use crate::node::{FAST_INTERVAL, HeartbeatSender};
+use crate::quorum::QuorumState;
+use crate::quorum::transitions::awake_since;
 use std::time::Duration;
 use systole_types::api::network::{EntryOrigin, NetworkRequest};
 use systole_types::api::output::{Event, Output};
@@ -17,150 +19,156 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The first request includes the login and the checks of a new store, so it may take this long.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Cluster {
+impl QuorumState {
     /// Sends the store request that is due. Only one is in progress at a time, so none pile up if the store hangs.
-    pub(super) fn send_store_request(&mut self) {
-        let Some(ThirdVoter::Store { look_every, .. }) = self.third_voter() else { return };
-        let row = &self.quorum.store;
+    pub(super) fn send_store_request(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
+        let Some(ThirdVoter::Store { look_every, .. }) = cx.third_voter() else { return };
+        let row = &self.store;
         let look_every = *look_every;
         if row.asked.is_some()
-            || self.quorum.challenges.asked.is_some()
-            || !self.incarnation.hands.up
-            || self.clock.stalls.draining
+            || self.challenges.asked.is_some()
+            || !cx.incarnation.hands.up
+            || cx.clock.stalls.draining
         {
             return;
         }
-        let cause = self.exclusion_request().map(|motion| motion.cause);
-        let wanted = self.repair_first(self.needed_store_operation(cause));
+        let cause = self.exclusion_request(cx).map(|motion| motion.cause);
+        let wanted = self.repair_first(cx, self.needed_store_operation(cx, cause));
         let create = wanted.and_then(|purpose| row.next(purpose, cause == Some(ExclusionCause::Taken)));
         let create = if self.is_agreed_store() { create } else { None };
-        let troubled = self.quorum.witness.trouble.is_some();
+        let troubled = self.witness.trouble.is_some();
         let pause = match wanted {
             Some(_) if create.is_some() && !troubled => Duration::ZERO,
             Some(StoreIntent::Renew) => FAST_INTERVAL,
             Some(StoreIntent::Repair) => self.retry_pause(look_every),
-            Some(_) => self.settings.timing.renewal(),
+            Some(_) => cx.settings.timing.renewal(),
             // Poll sooner after an error. `Falling` means that the store may have failed for the peer.
-            None if troubled || self.rule() == QuorumRule::Falling => self.retry_pause(look_every),
+            None if troubled || self.rule(cx.settings) == QuorumRule::Falling => self.retry_pause(look_every),
             None => look_every,
         };
-        if row.asked_at.is_none_or(|at| self.clock.due(at + pause)) {
+        if row.asked_at.is_none_or(|at| cx.clock.due(at + pause)) {
             let purpose = wanted.filter(|_| create.is_some()).unwrap_or(StoreIntent::Look);
-            (self.quorum.store.asked, self.quorum.store.asked_at) = (Some(purpose), Some(self.clock.now));
-            self.quorum.store.floor = self.quorum.store.newest.filter(|_| self.is_extended()).map_or(0, |it| it.number);
-            self.outbox.push(Output::Question(NetworkRequest::Store { create }));
+            (self.store.asked, self.store.asked_at) = (Some(purpose), Some(cx.clock.now));
+            self.store.floor = self.store.newest.filter(|_| cx.uses_extended_votes()).map_or(0, |it| it.number);
+            outbox.push(Output::Question(NetworkRequest::Store { create }));
         } else if wanted.is_none() {
-            self.request_challenge();
+            self.request_challenge(cx, outbox);
         }
     }
 
     /// The pause after a failed request. It doubles up to the regular period, because an object store bills failures too.
     pub(super) fn retry_pause(&self, look_every: Duration) -> Duration {
-        let doublings = self.quorum.witness.failures.saturating_sub(1).min(8);
+        let doublings = self.witness.failures.saturating_sub(1).min(8);
         (RETRY_DELAY * (1 << doublings)).min(look_every)
     }
 
     /// Gives priority to repairing a store that was rolled back. Until then a failover is unsafe, since a restarted
     /// peer would compete for a lower number. An excluded node repairs only after the peer's lease has expired, because
     /// the repair hides the entry that excludes it.
-    fn repair_first(&self, wanted: Option<StoreIntent>) -> Option<StoreIntent> {
-        let row = &self.quorum.store;
+    fn repair_first(&self, cx: RuleContext<'_>, wanted: Option<StoreIntent>) -> Option<StoreIntent> {
+        let row = &self.store;
         if row.rolled_back.is_none() || wanted == Some(StoreIntent::Renew) && !row.barred {
             return wanted;
         }
-        let may_repair = (!row.barred || self.is_store_quiet()) && !self.quorum.challenges.has_fault();
+        let may_repair = (!row.barred || self.is_store_quiet(cx)) && !self.challenges.has_fault();
         if may_repair { Some(StoreIntent::Repair) } else { wanted.map(|_| StoreIntent::Look) }
     }
 
-    fn is_store_quiet(&self) -> bool {
-        let row = &self.quorum.store;
-        self.clock.due(row.moved + self.deadtime()) && row.is_quiet(self.deadtime(), self.clock.now)
+    fn is_store_quiet(&self, cx: RuleContext<'_>) -> bool {
+        let row = &self.store;
+        cx.clock.due(row.moved + cx.deadtime()) && row.is_quiet(cx.deadtime(), cx.clock.now)
     }
 
     /// The store operation that is needed now. With `Look`, a standby checks whether the active node still renews its
     /// lease.
-    fn needed_store_operation(&self, cause: Option<ExclusionCause>) -> Option<StoreIntent> {
-        let row = &self.quorum.store;
-        if self.rule() != QuorumRule::Majority {
+    fn needed_store_operation(&self, cx: RuleContext<'_>, cause: Option<ExclusionCause>) -> Option<StoreIntent> {
+        let row = &self.store;
+        if self.rule(cx.settings) != QuorumRule::Majority {
             return None;
         }
-        let peer = self.partner()?;
-        let takes =
-            matches!(cause, Some(ExclusionCause::Sign | ExclusionCause::Silence)) && !self.is_excluded_by_vote(peer);
+        let peer = cx.partner()?;
+        let takes = matches!(cause, Some(ExclusionCause::Sign | ExclusionCause::Silence))
+            && !self.is_excluded_by_vote(cx, peer);
         // No need to wait for deadtime: if the active node has created an entry unnoticed, creating ours fails.
         let unchanged = cause == Some(ExclusionCause::Sign) && !row.barred && Some(row.moved) <= peer.heard.last;
-        if takes && (unchanged || row.won || cause == Some(ExclusionCause::Silence) && self.is_store_quiet()) {
+        if takes && (unchanged || row.won || cause == Some(ExclusionCause::Silence) && self.is_store_quiet(cx)) {
             return Some(StoreIntent::Win);
         }
-        let holds = self.groups.iter().any(|group| group.has_addresses() || group.leftover().is_some());
-        if holds && self.quorum.overridden && !self.quorum.spared && self.is_barred_by_old_number() {
-            return Some(if self.is_store_quiet() { StoreIntent::Win } else { StoreIntent::Look });
+        let holds = cx.groups.iter().any(|group| group.has_addresses() || group.leftover().is_some());
+        if holds && self.overridden && !self.spared && self.is_barred_by_old_number(cx) {
+            return Some(if self.is_store_quiet(cx) { StoreIntent::Win } else { StoreIntent::Look });
         }
         let node_first = if peer.is_alive() { NODE_FIRST } else { Duration::ZERO };
-        if (holds || row.won) && (self.quorum.doubt.is_some() || self.is_lease_old(node_first)) {
+        if (holds || row.won) && (self.doubt.is_some() || self.is_lease_old(cx, node_first)) {
             return Some(StoreIntent::Renew);
         }
         takes.then_some(StoreIntent::Look)
     }
 
-    pub(crate) fn on_store_response(&mut self, answer: Result<(StoreHead, EntryOrigin), String>) {
-        let (Some(purpose), Some(asked_at)) = (self.quorum.store.asked.take(), self.quorum.store.asked_at) else {
+    pub(crate) fn on_store_response(
+        &mut self,
+        cx: RuleContext<'_>,
+        answer: Result<(StoreHead, EntryOrigin), String>,
+        sender: &mut HeartbeatSender,
+        outbox: &mut OutputQueue,
+    ) {
+        let (Some(purpose), Some(asked_at)) = (self.store.asked.take(), self.store.asked_at) else {
             return;
         };
-        let trouble = answer.as_ref().err().cloned().or(self.slowness(asked_at));
-        let before = self.quorum.store.clone();
-        let failures = self.quorum.witness.failures;
-        self.quorum.witness.failures = match trouble {
-            Some(_) if self.is_extended() => failures.saturating_add(1),
-            None if self.quorum.challenges.error.is_some() => failures,
+        let trouble = answer.as_ref().err().cloned().or(self.slowness(cx, asked_at));
+        let before = self.store.clone();
+        let failures = self.witness.failures;
+        self.witness.failures = match trouble {
+            Some(_) if cx.uses_extended_votes() => failures.saturating_add(1),
+            None if self.challenges.error.is_some() => failures,
             _ => 0,
         };
-        self.quorum.witness.trouble = trouble;
+        self.witness.trouble = trouble;
         let Ok((newest, made)) = answer else { return };
-        self.quorum.witness.answered = Some(asked_at);
-        if self.quorum.store.apply_response(purpose, newest, made, self.clock.now) && self.is_agreed_store() {
-            self.quorum.by_witness = Some(asked_at);
-            self.quorum.challenges.error = None;
+        self.witness.answered = Some(asked_at);
+        if self.store.apply_response(purpose, newest, made, cx.clock.now) && self.is_agreed_store() {
+            self.by_witness = Some(asked_at);
+            self.challenges.error = None;
         }
-        let rolled_back = self.quorum.store.rolled_back.filter(|_| before.rolled_back.is_none());
+        let rolled_back = self.store.rolled_back.filter(|_| before.rolled_back.is_none());
         if rolled_back.is_some() || before.newest.is_some_and(|before| before.identity != newest.identity) {
-            self.quorum.challenges.void();
+            self.challenges.void();
         }
         if let Some(to) = rolled_back
-            && !self.quorum.challenges.has_fault()
+            && !self.challenges.has_fault()
         {
-            self.emit(Event::StoreRolledBack { from: before.floor, to });
+            outbox.emit(Event::StoreRolledBack { from: before.floor, to });
         }
         if purpose == StoreIntent::Repair {
             // Until the peer knows the new number, a failover would have to wait for deadtime.
-            self.sender.send_now();
+            sender.send_now();
         }
     }
 
     /// The timeout of the store request in progress.
-    fn store_timeout(&self) -> Duration {
-        let is_first = self.quorum.witness.answered.is_none() && self.is_extended();
-        self.settings.timing.witness_timeout().max(if is_first { FIRST_REQUEST_TIMEOUT } else { Duration::ZERO })
+    fn store_timeout(&self, cx: RuleContext<'_>) -> Duration {
+        let is_first = self.witness.answered.is_none() && cx.uses_extended_votes();
+        cx.settings.timing.witness_timeout().max(if is_first { FIRST_REQUEST_TIMEOUT } else { Duration::ZERO })
     }
 
     /// An error message if the request sent at `asked_at` took too long to renew a lease.
-    pub(super) fn slowness(&self, asked_at: Moment) -> Option<String> {
-        let took = self.clock.now.since(asked_at.max(self.awake_since()));
-        let within = self.store_timeout();
+    pub(super) fn slowness(&self, cx: RuleContext<'_>, asked_at: Moment) -> Option<String> {
+        let took = cx.clock.now.since(asked_at.max(awake_since(cx)));
+        let within = self.store_timeout(cx);
         (took > within)
             .then(|| format!("the witness store took {} ms to respond; the limit is {} ms", ms(took), ms(within)))
     }
 
     /// Whether the store has the identity that both nodes agreed on. True while either identity is unknown.
     pub(super) fn is_agreed_store(&self) -> bool {
-        let both = self.quorum.agreed.store.zip(self.quorum.store.newest);
+        let both = self.agreed.store.zip(self.store.newest);
         both.is_none_or(|(agreed, newest)| agreed == newest.identity)
     }
 
     /// The deadline of the store request in progress.
-    pub(super) fn store_deadline(&self) -> Option<Moment> {
-        let challenged_at = self.quorum.challenges.asked.map(|(_, at)| at);
-        let asked_at = self.quorum.store.asked.and(self.quorum.store.asked_at).or(challenged_at)?;
-        Some(asked_at.max(self.awake_since()) + self.store_timeout())
+    pub(super) fn store_deadline(&self, cx: RuleContext<'_>) -> Option<Moment> {
+        let challenged_at = self.challenges.asked.map(|(_, at)| at);
+        let asked_at = self.store.asked.and(self.store.asked_at).or(challenged_at)?;
+        Some(asked_at.max(awake_since(cx)) + self.store_timeout(cx))
     }
 }

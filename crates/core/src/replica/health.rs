@@ -1,7 +1,8 @@
 //! Whether a replica is ready for a switchover or a failover, according to the scripts of both nodes.
 //! See report.rs for why a write grant is missing.
 
-use crate::cluster::Cluster;
+use crate::cluster::RuleContext;
+use crate::group::ManagedGroup;
 use systole_types::grant::SyncState;
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
@@ -10,42 +11,42 @@ use systole_types::replication::{DetailKind, ReplicaDetail};
 use systole_types::status::{NodeDetail, ReplicationStatus};
 use systole_types::time::ms;
 
-impl Cluster {
+impl ManagedGroup {
     /// The reason why a group that runs well on the peer must not be moved to this node.
-    pub(crate) fn switchover_blocker(&self, index: usize) -> Option<&str> {
-        let (copy, peer) = self.replica(index)?;
-        let claim = peer.claim(self.groups[index].settings.id)?;
+    pub(crate) fn switchover_blocker<'a>(&'a self, cx: RuleContext<'a>) -> Option<&'a str> {
+        let (copy, peer) = self.replica_and_peer(cx)?;
+        let claim = peer.claim(self.settings.id)?;
         let runs_well = claim.state == ClaimState::Running && claim.fitness == Fitness::Fit;
-        if runs_well && self.groups[index].is_free() { copy.detail(DetailKind::Blocker) } else { None }
+        if runs_well && self.is_free() { copy.detail(DetailKind::Blocker) } else { None }
     }
 
     /// The peer's own explanation of why its replica is not ready.
-    pub(crate) fn peer_blocker(&self, index: usize) -> Option<&str> {
-        let (copy, peer) = self.replica(index)?;
+    pub(crate) fn peer_blocker<'a>(&'a self, cx: RuleContext<'a>) -> Option<&'a str> {
+        let (copy, peer) = self.replica_and_peer(cx)?;
         let detail = copy.report_of(peer)?.detail.as_ref()?;
         matches!(detail.kind, DetailKind::Step | DetailKind::Blocker).then_some(&detail.text)
     }
 
-    pub(crate) fn add_replica_details(&self, index: usize, status: &mut ReplicationStatus) {
-        let fit = self.replica(index).and_then(|(copy, _)| copy.seen.fit.filter(|_| copy.seen.trouble.is_none()));
-        status.details = self.replica_details(index);
+    pub(crate) fn add_replica_details(&self, cx: RuleContext<'_>, status: &mut ReplicationStatus) {
+        let fit = self.replica_and_peer(cx).and_then(|(copy, _)| copy.seen.fit.filter(|_| copy.seen.trouble.is_none()));
+        status.details = self.replica_details(cx);
         status.connected = fit.is_some_and(|(_, fit)| fit != SyncState::Unknown);
-        status.blocked = self.switchover_blocker(index).is_some();
+        status.blocked = self.switchover_blocker(cx).is_some();
     }
 
     /// All details of this node, and the main one of the peer.
-    fn replica_details(&self, index: usize) -> Vec<NodeDetail> {
-        let Some((copy, peer)) = self.replica(index) else { return Vec::new() };
+    fn replica_details(&self, cx: RuleContext<'_>) -> Vec<NodeDetail> {
+        let Some((copy, peer)) = self.replica_and_peer(cx) else { return Vec::new() };
         let on = |node: &NodeName, detail: &ReplicaDetail| NodeDetail {
             node: node.clone(),
             kind: detail.kind,
             text: detail.text.clone(),
             unchanged_ms: None,
         };
-        let step_age = copy.seen.step_since.map(|since| ms(self.clock.now.since(since)));
+        let step_age = copy.seen.step_since.map(|since| ms(cx.clock.now.since(since)));
         let ours = copy.seen.facts.iter().flat_map(|facts| &facts.details).map(|detail| NodeDetail {
             unchanged_ms: if detail.kind == DetailKind::Step { step_age } else { None },
-            ..on(&self.settings.me, detail)
+            ..on(&cx.settings.me, detail)
         });
         let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
         let awaits_setup = (copy.is_origin() && !peer.is_alive()).then(|| {
@@ -53,15 +54,15 @@ impl Cluster {
                 "the group starts once {} is set up and runs systoled; until then, use this node's own address",
                 peer.name
             );
-            on(&self.settings.me, &ReplicaDetail { kind: DetailKind::Note, text })
+            on(&cx.settings.me, &ReplicaDetail { kind: DetailKind::Note, text })
         });
         ours.chain(theirs.map(|detail| on(&peer.name, detail))).chain(awaits_setup).collect()
     }
 
     /// The evidence that a failover of the group would keep every commit.
-    pub(crate) fn replica_check(&self, index: usize) -> Option<SafeguardCheck> {
-        let (copy, peer) = self.replica(index)?;
-        let details = self.replica_details(index);
+    pub(crate) fn replica_check(&self, cx: RuleContext<'_>) -> Option<SafeguardCheck> {
+        let (copy, peer) = self.replica_and_peer(cx)?;
+        let details = self.replica_details(cx);
         let (result, reason) = match details.iter().find(|detail| detail.kind != DetailKind::Note) {
             Some(NodeDetail { node, text, .. }) => {
                 (SafeguardHealth::Failed, Some(format!("on {node}, {}", text.trim_end_matches('.'))))
@@ -73,16 +74,16 @@ impl Cluster {
             }
             None => (SafeguardHealth::Healthy, None),
         };
-        let subject = format!("the replica of {}", self.groups[index].settings.key);
+        let subject = format!("the replica of {}", self.settings.key);
         Some(SafeguardCheck { safeguard: Safeguard::Replica, subject, result, reason, age_ms: None })
     }
 
     /// The check, if this node should notify about it. A replica that is out of sync has events of its own, and the peer notifies
     /// about the problems that it has found.
-    pub(crate) fn replica_check_to_notify(&self, index: usize) -> Option<SafeguardCheck> {
-        let (copy, peer) = self.replica(index).filter(|(copy, _)| copy.settings.reports)?;
-        let is_blocked = copy.is_in_sync(peer) && self.switchover_blocker(index).is_some();
-        self.replica_check(index)
+    pub(crate) fn replica_check_to_notify(&self, cx: RuleContext<'_>) -> Option<SafeguardCheck> {
+        let (copy, peer) = self.replica_and_peer(cx).filter(|(copy, _)| copy.settings.reports)?;
+        let is_blocked = copy.is_in_sync(peer) && self.switchover_blocker(cx).is_some();
+        self.replica_check(cx)
             .filter(|check| check.is_healthy() || is_blocked || copy.detail(DetailKind::Risk).is_some())
     }
 }

@@ -12,6 +12,11 @@ mod report;
 mod requests;
 mod roles;
 
+pub(crate) use eligibility::{check_write_grant, is_primary_for};
+pub(crate) use report::{replica_status, why_grant_is_pending};
+pub(crate) use requests::{grant_awaits_fence, is_handing_over, next_grant_retry, records_to_persist};
+pub(crate) use roles::plan_role;
+
 use crate::peer::Peer;
 use grant_state::GrantState;
 use serde::{Deserialize, Serialize};

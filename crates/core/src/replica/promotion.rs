@@ -3,7 +3,8 @@
 //! See types/src/replication.rs for how two data states are ordered.
 
 use super::{GrantOverride, LocalReplica};
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::group::ManagedGroup;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus};
@@ -55,90 +56,6 @@ impl PromotionObjection {
     }
 }
 
-impl Cluster {
-    pub(super) fn promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
-        // A request for the grant cannot be withdrawn.
-        let decided =
-            copy.grant.record.asks != GrantRequest::Nobody || copy.grant_override == Some(GrantOverride::Loss);
-        if decided || !self.is_comparing(index, copy, peer) {
-            PromotionDecision::AsUsual
-        } else if copy.term().number == 0 {
-            self.first_promotion(copy, peer)
-        } else {
-            self.later_promotion(index, copy, peer)
-        }
-    }
-
-    pub(super) fn is_comparing(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> bool {
-        let group = &self.groups[index];
-        copy.settings.reports
-            && group.is_free()
-            && !peer.holds(group.settings.id)
-            && copy.announcement_of(peer).is_some()
-    }
-
-    /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
-    /// were lost.
-    fn first_promotion(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
-        let is_earlier_version = copy.report_of(peer).is_none();
-        let peer_has_term = copy.announcement_of(peer).is_some_and(|word| word.term.number > 0);
-        if peer_has_term || is_earlier_version && (copy.is_origin() || copy.settings.risk) {
-            return PromotionDecision::AsUsual;
-        }
-        match copy.compare(peer, false) {
-            DataComparison::Ahead => PromotionDecision::Preferred,
-            DataComparison::Equal => PromotionDecision::AsUsual,
-            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
-            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
-            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
-            DataComparison::Unknown => PromotionDecision::Refused(PromotionObjection::NotComparable),
-        }
-    }
-
-    fn later_promotion(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
-        let Some(report) = copy.report_of(peer) else { return PromotionDecision::AsUsual };
-        let in_sync = copy.grant.arbiter().is_some();
-        // After replication is set up again, the grant record still describes the previous data.
-        let new_setup = report.data.is_some_and(|data| data.origin) || copy.is_origin() && in_sync;
-        // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
-        // never committed.
-        let fitness = peer.claim(self.groups[index].settings.id).map(|claim| claim.fitness);
-        let peer_is_out = peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
-        match copy.compare(peer, true) {
-            DataComparison::Behind if new_setup => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
-            _ if copy.grant.has_grant() && !copy.verified && !peer_is_out => self.promotion_with_grant(copy, peer),
-            _ if copy.verified || !in_sync => PromotionDecision::AsUsual,
-            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
-            _ if peer_is_out => PromotionDecision::AsUsual,
-            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
-            DataComparison::Unknown if self.expects_position(copy, peer) => PromotionDecision::Pending,
-            DataComparison::Ahead | DataComparison::Equal | DataComparison::Unknown => PromotionDecision::AsUsual,
-        }
-    }
-
-    /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
-    /// too rare to wait for the peer's crash recovery.
-    fn promotion_with_grant(&self, copy: &LocalReplica, peer: &Peer) -> PromotionDecision {
-        let may_be_ahead = copy.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
-        let is_open = || copy.comparing_since.is_none_or(|since| !self.clock.due(since + POSITION_TIMEOUT));
-        if copy.has_lost_its_log_tail(peer) {
-            PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
-        } else if may_be_ahead && copy.compare(peer, true) == DataComparison::Unknown && is_open() {
-            PromotionDecision::Pending
-        } else {
-            PromotionDecision::AsUsual
-        }
-    }
-
-    fn expects_position(&self, copy: &LocalReplica, peer: &Peer) -> bool {
-        let theirs = copy.report_of(peer).and_then(|report| report.detail.as_ref());
-        let recovers =
-            copy.detail(DetailKind::Step).is_some() || theirs.is_some_and(|detail| detail.kind == DetailKind::Step);
-        let timeout = if recovers { RECOVERY_TIMEOUT } else { POSITION_TIMEOUT };
-        copy.comparing_since.is_none_or(|since| !self.clock.due(since + timeout))
-    }
-}
-
 impl LocalReplica {
     /// Whether the peer has all of the local log and more. If so, the peer is not stale, whatever the grant says.
     pub(super) fn has_lost_its_log_tail(&self, peer: &Peer) -> bool {
@@ -149,5 +66,86 @@ impl LocalReplica {
     fn compare(&self, peer: &Peer, in_sync: bool) -> DataComparison {
         let both = self.data().zip(self.report_of(peer).and_then(|report| report.data));
         both.map_or(DataComparison::Unknown, |(ours, theirs)| ours.compare(&theirs, in_sync))
+    }
+
+    pub(super) fn promotion(&self, clock: &CoreClock, group: &ManagedGroup, peer: &Peer) -> PromotionDecision {
+        // A request for the grant cannot be withdrawn.
+        let decided =
+            self.grant.record.asks != GrantRequest::Nobody || self.grant_override == Some(GrantOverride::Loss);
+        if decided || !self.is_comparing(group, peer) {
+            PromotionDecision::AsUsual
+        } else if self.term().number == 0 {
+            self.first_promotion(clock, peer)
+        } else {
+            self.later_promotion(clock, group, peer)
+        }
+    }
+
+    pub(super) fn is_comparing(&self, group: &ManagedGroup, peer: &Peer) -> bool {
+        self.settings.reports
+            && group.is_free()
+            && !peer.holds(group.settings.id)
+            && self.announcement_of(peer).is_some()
+    }
+
+    /// Decides when no term is recorded: after setup, after the replica was renamed, or after both state directories
+    /// were lost.
+    fn first_promotion(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
+        let is_earlier_version = self.report_of(peer).is_none();
+        let peer_has_term = self.announcement_of(peer).is_some_and(|word| word.term.number > 0);
+        if peer_has_term || is_earlier_version && (self.is_origin() || self.settings.risk) {
+            return PromotionDecision::AsUsual;
+        }
+        match self.compare(peer, false) {
+            DataComparison::Ahead => PromotionDecision::Preferred,
+            DataComparison::Equal => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            DataComparison::Unknown if self.expects_position(clock, peer) => PromotionDecision::Pending,
+            DataComparison::Unknown => PromotionDecision::Refused(PromotionObjection::NotComparable),
+        }
+    }
+
+    fn later_promotion(&self, clock: &CoreClock, group: &ManagedGroup, peer: &Peer) -> PromotionDecision {
+        let Some(report) = self.report_of(peer) else { return PromotionDecision::AsUsual };
+        let in_sync = self.grant.arbiter().is_some();
+        // After replication is set up again, the grant record still describes the previous data.
+        let new_setup = report.data.is_some_and(|data| data.origin) || self.is_origin() && in_sync;
+        // Do not wait for a peer that cannot run the group: even if its log is longer, the extra writes were usually
+        // never committed.
+        let fitness = peer.claim(group.settings.id).map(|claim| claim.fitness);
+        let peer_is_out = peer.is_leaving() || matches!(fitness, None | Some(Fitness::Failed | Fitness::NoCarrier));
+        match self.compare(peer, true) {
+            DataComparison::Behind if new_setup => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            _ if self.grant.has_grant() && !self.verified && !peer_is_out => self.promotion_with_grant(clock, peer),
+            _ if self.verified || !in_sync => PromotionDecision::AsUsual,
+            DataComparison::Diverged => PromotionDecision::Refused(PromotionObjection::Diverged),
+            _ if peer_is_out => PromotionDecision::AsUsual,
+            DataComparison::Behind => PromotionDecision::Refused(PromotionObjection::PeerIsAhead),
+            DataComparison::Unknown if self.expects_position(clock, peer) => PromotionDecision::Pending,
+            DataComparison::Ahead | DataComparison::Equal | DataComparison::Unknown => PromotionDecision::AsUsual,
+        }
+    }
+
+    /// Decides for a node that has the grant. The stale peer is ahead only if this node's disk lost writes, which is
+    /// too rare to wait for the peer's crash recovery.
+    fn promotion_with_grant(&self, clock: &CoreClock, peer: &Peer) -> PromotionDecision {
+        let may_be_ahead = self.report_of(peer).and_then(|report| report.data).is_none_or(|data| data.follower);
+        let is_open = || self.comparing_since.is_none_or(|since| !clock.due(since + POSITION_TIMEOUT));
+        if self.has_lost_its_log_tail(peer) {
+            PromotionDecision::Refused(PromotionObjection::PeerIsAhead)
+        } else if may_be_ahead && self.compare(peer, true) == DataComparison::Unknown && is_open() {
+            PromotionDecision::Pending
+        } else {
+            PromotionDecision::AsUsual
+        }
+    }
+
+    fn expects_position(&self, clock: &CoreClock, peer: &Peer) -> bool {
+        let theirs = self.report_of(peer).and_then(|report| report.detail.as_ref());
+        let recovers =
+            self.detail(DetailKind::Step).is_some() || theirs.is_some_and(|detail| detail.kind == DetailKind::Step);
+        let timeout = if recovers { RECOVERY_TIMEOUT } else { POSITION_TIMEOUT };
+        self.comparing_since.is_none_or(|since| !clock.due(since + timeout))
     }
 }

@@ -3,7 +3,8 @@
 use super::promotion::PromotionDecision;
 use super::requests::GRANT_RESPONSE_TIMEOUT;
 use super::{GrantPersistence, LocalReplica};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
+use crate::group::ManagedGroup;
 use crate::node::progress::asked_at;
 use crate::peer::Peer;
 use systole_types::api::command::SuggestedCommand::{AcceptLoss, ShowStatus, TakeoverNow};
@@ -12,36 +13,29 @@ use systole_types::grant::{GrantArbiter, GrantRequest, SyncState};
 use systole_types::message::beat::Fitness;
 use systole_types::status::ReplicationStatus;
 
-impl Cluster {
-    pub(super) fn emit_replica_event(&mut self, index: usize, change: ReplicationChange) {
-        let Some((copy, peer)) = self.replica(index) else { return };
-        let group = &self.groups[index];
+impl ManagedGroup {
+    pub(crate) fn replica_event(&self, cx: RuleContext<'_>, change: ReplicationChange) -> Option<Event> {
+        let (copy, peer) = self.replica_and_peer(cx)?;
         let node = peer.name.clone();
         let number = copy.term().number;
         // Every move leaves the replica briefly out of sync. The move has been reported, so raise no alarm.
-        let moved = self.clock.now.since(group.explanation.since) < GRANT_RESPONSE_TIMEOUT * 2;
+        let moved = cx.clock.now.since(self.explanation.since) < GRANT_RESPONSE_TIMEOUT * 2;
         let change = if change == ReplicationChange::Alone && moved { ReplicationChange::Began } else { change };
-        self.emit(Event::Replication {
-            group: group.settings.id,
-            key: group.settings.key.clone(),
-            node,
-            number,
-            change,
-        });
+        Some(Event::Replication { group: self.settings.id, key: self.settings.key.clone(), node, number, change })
     }
 
     /// Explains why the local data are too stale for this node to get the write grant.
-    pub(crate) fn why_replica_is_stale(&self, index: usize) -> Option<String> {
-        if !self.is_replica_stale(index) {
+    pub(crate) fn why_replica_is_stale(&self, cx: RuleContext<'_>) -> Option<String> {
+        if !self.is_replica_stale(cx) {
             return None;
         }
-        let (copy, peer) = self.replica(index)?;
+        let (copy, peer) = self.replica_and_peer(cx)?;
         let other = &peer.name;
-        let serves = peer.holds(self.groups[index].settings.id);
-        if let PromotionDecision::Refused(objection) = self.promotion(index, copy, peer) {
+        let serves = peer.holds(self.settings.id);
+        if let PromotionDecision::Refused(objection) = copy.promotion(cx.clock, self, peer) {
             return Some(objection.explain(peer));
         }
-        let failed = peer.claim(self.groups[index].settings.id).is_some_and(|claim| claim.fitness == Fitness::Failed);
+        let failed = peer.claim(self.settings.id).is_some_and(|claim| claim.fitness == Fitness::Failed);
         if failed && copy.settings.reports {
             return Some(format!(
                 "only {other} has every commit, and the group failed there; `{ShowStatus}` on {other} shows what to fix"
@@ -60,95 +54,59 @@ impl Cluster {
         };
         Some(format!("{loses}; bring the service back on {other}, or accept the data loss with: {AcceptLoss}"))
     }
+}
 
-    /// Explains why the write grant has not arrived. `None` while the delay is still normal.
-    pub(crate) fn why_grant_is_pending(&self, index: usize) -> Option<String> {
-        let (copy, peer) = self.replica(index)?;
-        // An operator's override restarts the timeout, however long the group has already waited.
-        let overridden_at = asked_at(self, index).filter(|_| copy.grant_override.is_some());
-        let since = copy.changed.max(self.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
-        if copy.grant_override.is_some() && !self.clock.due(since + self.deadtime())
-            || !self.clock.due(since + GRANT_RESPONSE_TIMEOUT * 3)
-        {
-            return None;
-        }
-        if !matches!(self.grant_store, GrantPersistence::Written) {
-            return Some(
-                "cannot save the permission to write without the replica: check that the state directory is \
-                 writable and not full"
-                    .to_owned(),
-            );
-        }
-        if self.promotion(index, copy, peer) == PromotionDecision::Pending {
-            return Some(format!(
-                "waiting for the databases here and on {} to start, to promote the one with more data",
-                peer.name
-            ));
-        }
-        self.why_replica_is_stale(index).or_else(|| self.why_grant_is_unanswered(copy, peer))
+/// Explains why the write grant has not arrived. `None` while the delay is still normal.
+pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<String> {
+    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    // An operator's override restarts the timeout, however long the group has already waited.
+    let overridden_at = asked_at(cluster, index).filter(|_| copy.grant_override.is_some());
+    let since = copy.changed.max(cluster.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
+    if copy.grant_override.is_some() && !cluster.clock.due(since + cluster.deadtime())
+        || !cluster.clock.due(since + GRANT_RESPONSE_TIMEOUT * 3)
+    {
+        return None;
     }
-
-    fn why_grant_is_unanswered(&self, copy: &LocalReplica, peer: &Peer) -> Option<String> {
-        let other = &peer.name;
-        let gone_on = format!(
-            "{other} may have committed writes that this node lacks; to continue and lose them, run: \
-                 {AcceptLoss}"
+    if !matches!(cluster.grant_store, GrantPersistence::Written) {
+        return Some(
+            "cannot save the permission to write without the replica: check that the state directory is \
+             writable and not full"
+                .to_owned(),
         );
-        Some(match copy.grant.arbiter()? {
-            _ if copy.grant.record.asks == GrantRequest::Nobody && copy.term().number > 0 => return None,
-            _ if peer.is_alive() && copy.last_announcement(peer).is_none() => {
-                format!(
-                    "{other} does not have this replica configured: use the same haresources, replica script \
-                     and Systole version on both nodes"
-                )
-            }
-            GrantArbiter::Witness(_) => {
-                format!("neither {other} nor the witness has allowed this node to write without its replica; {gone_on}")
-            }
-            _ if peer.is_alive() => {
-                format!("{other} has not allowed this node to write without its replica: check the log on {other}")
-            }
-            GrantArbiter::Fence
-                if copy.last_announcement(peer).is_some_and(|last| copy.grant.fenced(last).is_some()) =>
-            {
-                self.why_not_fenced(peer)?
-            }
-            GrantArbiter::Nobody if copy.term().number > 0 => {
-                format!(
-                    "{other} is unreachable, and there is no witness or fence device to confirm that it is \
-                     down; if you are sure that it is off, run: {TakeoverNow}"
-                )
-            }
-            _ => format!("{other} is unreachable; {gone_on}"),
-        })
     }
+    if copy.promotion(&cluster.clock, &cluster.groups[index], peer) == PromotionDecision::Pending {
+        return Some(format!(
+            "waiting for the databases here and on {} to start, to promote the one with more data",
+            peer.name
+        ));
+    }
+    cluster.groups[index]
+        .why_replica_is_stale(cluster.context())
+        .or_else(|| copy.why_grant_is_unanswered(cluster, peer))
+}
 
-    pub(crate) fn replica_status(&self, index: usize) -> Option<ReplicationStatus> {
-        let (copy, peer) = self.replica(index)?;
-        let standing = &copy.grant;
-        let word = copy.announcement_of(peer);
-        let agreed = word.is_some_and(|word| word.term == copy.term());
-        let frozen = !copy.is_standalone() && self.should_go_standalone(index, copy, peer);
-        Some(ReplicationStatus {
-            number: copy.term().number,
-            right: [(standing.has_grant(), &self.settings.me), (standing.is_stale(), &peer.name)]
-                .into_iter()
-                .find_map(|(has, node)| has.then(|| node.clone())),
-            arbiter: standing.arbiter().unwrap_or_else(|| self.arbiter(copy)),
-            agreed,
-            complete: copy.is_in_sync(peer),
-            behind_bytes: copy
-                .seen
-                .fit
-                .and_then(|(_, fit)| if let SyncState::Behind(by) = fit { Some(by) } else { None }),
-            frozen: self.why_grant_is_pending(index).filter(|_| frozen).or_else(|| copy.standalone_failure()),
-            outdated: self.why_replica_is_stale(index),
-            trouble: copy.seen.trouble.clone(),
-            details: Vec::new(),
-            connected: false,
-            blocked: false,
-        })
-    }
+pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<ReplicationStatus> {
+    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    let standing = &copy.grant;
+    let word = copy.announcement_of(peer);
+    let agreed = word.is_some_and(|word| word.term == copy.term());
+    let frozen = !copy.is_standalone() && copy.should_go_standalone(cluster, index, peer);
+    Some(ReplicationStatus {
+        number: copy.term().number,
+        right: [(standing.has_grant(), &cluster.settings.me), (standing.is_stale(), &peer.name)]
+            .into_iter()
+            .find_map(|(has, node)| has.then(|| node.clone())),
+        arbiter: standing.arbiter().unwrap_or_else(|| copy.arbiter(cluster)),
+        agreed,
+        complete: copy.is_in_sync(peer),
+        behind_bytes: copy.seen.fit.and_then(|(_, fit)| if let SyncState::Behind(by) = fit { Some(by) } else { None }),
+        frozen: why_grant_is_pending(cluster, index).filter(|_| frozen).or_else(|| copy.standalone_failure()),
+        outdated: cluster.groups[index].why_replica_is_stale(cluster.context()),
+        trouble: copy.seen.trouble.clone(),
+        details: Vec::new(),
+        connected: false,
+        blocked: false,
+    })
 }
 
 impl LocalReplica {
@@ -169,5 +127,40 @@ impl LocalReplica {
             Some(word) if word.term == self.term() => self.grant.in_sync || word.in_sync,
             _ => self.grant.in_sync,
         }
+    }
+
+    fn why_grant_is_unanswered(&self, cluster: &Cluster, peer: &Peer) -> Option<String> {
+        let other = &peer.name;
+        let gone_on = format!(
+            "{other} may have committed writes that this node lacks; to continue and lose them, run: \
+                 {AcceptLoss}"
+        );
+        Some(match self.grant.arbiter()? {
+            _ if self.grant.record.asks == GrantRequest::Nobody && self.term().number > 0 => return None,
+            _ if peer.is_alive() && self.last_announcement(peer).is_none() => {
+                format!(
+                    "{other} does not have this replica configured: use the same haresources, replica script \
+                     and Systole version on both nodes"
+                )
+            }
+            GrantArbiter::Witness(_) => {
+                format!("neither {other} nor the witness has allowed this node to write without its replica; {gone_on}")
+            }
+            _ if peer.is_alive() => {
+                format!("{other} has not allowed this node to write without its replica: check the log on {other}")
+            }
+            GrantArbiter::Fence
+                if self.last_announcement(peer).is_some_and(|last| self.grant.fenced(last).is_some()) =>
+            {
+                peer.why_not_fenced(cluster)?
+            }
+            GrantArbiter::Nobody if self.term().number > 0 => {
+                format!(
+                    "{other} is unreachable, and there is no witness or fence device to confirm that it is \
+                     down; if you are sure that it is off, run: {TakeoverNow}"
+                )
+            }
+            _ => format!("{other} is unreachable; {gone_on}"),
+        })
     }
 }

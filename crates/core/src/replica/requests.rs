@@ -4,9 +4,10 @@
 
 use super::promotion::PromotionDecision;
 use super::{GrantOverride, GrantPersistence, LocalReplica};
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, OutputQueue, RuleContext};
 use crate::group::safety::{self, StartBlocker};
-use crate::node::FAST_INTERVAL;
+use crate::node::{FAST_INTERVAL, HeartbeatSender};
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::network::NetworkRequest;
@@ -25,142 +26,207 @@ const FAST_RETRY_PERIOD: Duration = Duration::from_secs(10);
 /// The value of `LocalReplica::folder` while a request to the witness store is in progress.
 const NEVER: Moment = Moment(u64::MAX);
 
-impl Cluster {
-    /// Updates the role and the grant record of each replica. Must run after the groups are reconciled.
-    pub(crate) fn reconcile_replicas(&mut self) {
-        if self.replicas().next().is_none() || self.clock.stalls.draining {
-            return;
+/// The grant records to persist next. `None` if those on disk are known to be current.
+pub(crate) fn records_to_persist(cluster: &Cluster) -> Option<GrantRecords> {
+    let next = |index: usize| {
+        let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+        Some((copy.settings.id, copy.next_record(cluster, index, peer).unwrap_or(copy.grant.record)))
+    };
+    let records: GrantRecords = (0..cluster.groups.len()).filter_map(next).collect();
+    let changes = cluster.context().replicas().any(|copy| records.get(&copy.settings.id) != Some(&copy.grant.record));
+    (changes || matches!(cluster.grant_store, GrantPersistence::Unconfirmed)).then_some(records)
+}
+
+/// Whether this node needs the write grant and would get it by fencing the peer.
+pub(crate) fn grant_awaits_fence(cluster: &Cluster, index: usize) -> bool {
+    cluster.groups[index].replica_and_peer(cluster.context()).is_some_and(|(copy, peer)| {
+        let counts = copy.last_announcement(peer).is_some_and(|last| copy.grant.fenced(last).is_some());
+        counts && copy.needs_grant(cluster, index, peer).is_some()
+    })
+}
+
+/// When to send an extra heartbeat, because a grant request is unanswered or the peer has an older term.
+pub(crate) fn next_grant_retry(cluster: &Cluster) -> Option<Moment> {
+    let open = |copy: &LocalReplica| {
+        let unheard = cluster
+            .context()
+            .partner()
+            .and_then(|peer| copy.announcement_of(peer))
+            .is_some_and(|w| w.term < copy.term());
+        (unheard || copy.grant.record.asks != GrantRequest::Nobody)
+            && cluster.clock.now.since(copy.changed) < FAST_RETRY_PERIOD
+    };
+    cluster.context().replicas().any(open).then(|| cluster.sender.last_sent_at + FAST_INTERVAL.min(cluster.keepalive()))
+}
+
+/// Whether the shutdown must still wait for the write grant to pass to the peer.
+pub(crate) fn is_handing_over(cx: RuleContext<'_>) -> bool {
+    (0..cx.groups.len()).filter_map(|index| Some((index, cx.groups[index].replica_and_peer(cx)?))).any(
+        |(index, (copy, peer))| {
+            let open = match copy.announcement_of(peer) {
+                Some(word) if peer.is_leaving() => copy.grant.has_grant() || word.term != copy.term(),
+                Some(word) => !copy.grant.is_stale() || word.term != copy.term(),
+                None => false,
+            };
+            let can = copy.grant.in_sync || copy.grant.is_stale();
+            let since = cx.incarnation.leaves_since.max(cx.groups[index].explanation.since);
+            open && can && cx.incarnation.hands.up && !cx.clock.due(since + GRANT_HANDOVER_TIMEOUT)
+        },
+    )
+}
+
+impl GrantPersistence {
+    pub(crate) fn is_writing(&self) -> bool {
+        matches!(self, GrantPersistence::Writing(_))
+    }
+
+    pub(crate) fn begin_write(&mut self, records: GrantRecords, outbox: &mut OutputQueue) {
+        *self = GrantPersistence::Writing(records);
+        self.write_records(outbox);
+    }
+
+    /// Ends the write in progress. Returns false if `records` are from another write.
+    pub(crate) fn confirm_write(&mut self, records: &GrantRecords) -> bool {
+        let is_awaited = matches!(self, GrantPersistence::Writing(wanted) if wanted == records);
+        if is_awaited {
+            *self = GrantPersistence::Written;
         }
-        if !self.incarnation.hands.up {
-            return (0..self.groups.len()).for_each(|index| self.answer_handlers(index, false));
-        }
-        for index in 0..self.groups.len() {
-            self.update_replica_role(index);
-            self.request_grant_from_store(index);
-        }
-        if matches!(self.grant_store, GrantPersistence::Writing(_)) {
-            return;
-        }
-        let next = |index| {
-            let (copy, peer) = self.replica(index)?;
-            Some((copy.settings.id, self.next_record(index, copy, peer).unwrap_or(copy.grant.record)))
-        };
-        let records: GrantRecords = (0..self.groups.len()).filter_map(next).collect();
-        let changes = self.replicas().any(|copy| records.get(&copy.settings.id) != Some(&copy.grant.record));
-        if changes || matches!(self.grant_store, GrantPersistence::Unconfirmed) {
-            self.grant_store = GrantPersistence::Writing(records);
-            self.write_records();
-        }
-        for group in self.groups.iter_mut().filter(|group| !group.is_ordered_here()) {
-            group.replica.iter_mut().for_each(|copy| copy.grant_override = None);
-        }
+        is_awaited
     }
 
     /// Asks the hands process to persist the pending records. Repeated after it restarts, since the write may not have
     /// finished.
-    pub(crate) fn write_records(&mut self) {
-        if let GrantPersistence::Writing(records) = &self.grant_store {
-            self.outbox.push(Output::PersistGrants { records: records.clone().into_iter().collect() });
+    pub(crate) fn write_records(&self, outbox: &mut OutputQueue) {
+        if let GrantPersistence::Writing(records) = self {
+            outbox.push(Output::PersistGrants { records: records.clone().into_iter().collect() });
+        }
+    }
+}
+
+impl LocalReplica {
+    /// Adopts this replica's record once it is on disk. Returns the change to report, if any.
+    pub(crate) fn on_records_written(
+        &mut self,
+        records: &GrantRecords,
+        now: Moment,
+        sender: &mut HeartbeatSender,
+    ) -> Option<ReplicationChange> {
+        let record = *records.get(&self.settings.id)?;
+        let before = self.grant;
+        if record != before.record {
+            self.grant.written(record);
+            self.changed = now;
+            self.answer = None;
+            sender.send_now();
+        }
+        (before.has_grant() && self.grant.is_stale()).then_some(ReplicationChange::Overridden)
+    }
+
+    /// Asks the witness store for the next term, if such a request is due.
+    pub(crate) fn request_grant_from_store(&mut self, clock: &CoreClock, outbox: &mut OutputQueue) {
+        if self.asks_witness() && self.folder.is_none_or(|retry_at| retry_at != NEVER && clock.due(retry_at)) {
+            let request = NetworkRequest::Grant { copy: self.settings.id, number: self.term().number + 1 };
+            outbox.push(Output::Question(request));
+            self.folder = Some(NEVER);
         }
     }
 
-    pub(crate) fn records_written(&mut self, written: &[(GroupId, GrantRecord)]) {
-        let records: GrantRecords = written.iter().copied().collect();
-        if !matches!(&self.grant_store, GrantPersistence::Writing(wanted) if *wanted == records) {
-            return;
-        }
-        self.grant_store = GrantPersistence::Written;
-        for index in 0..self.groups.len() {
-            let Some(copy) = &mut self.groups[index].replica else { continue };
-            let (before, Some(&record)) = (copy.grant, records.get(&copy.settings.id)) else { continue };
-            if record != before.record {
-                copy.grant.written(record);
-                copy.changed = self.clock.now;
-                copy.answer = None;
-                self.sender.send_now();
-            }
-            if before.has_grant() && copy.grant.is_stale() {
-                self.emit_replica_event(index, ReplicationChange::Overridden);
-            }
+    /// Records the witness's identity and term, if `id` names this replica. `answer` is `None` if the request failed.
+    pub(crate) fn on_witness_term(&mut self, id: GroupId, answer: Option<(u32, GrantTerm)>, now: Moment) {
+        if self.settings.id == id {
+            self.answer = answer.filter(|(_, term)| term.number < GrantTerm::NUMBER_MAX).or(self.answer);
+            self.folder = Some(now + GRANT_RESPONSE_TIMEOUT);
         }
     }
 
-    fn next_record(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> Option<GrantRecord> {
-        if copy.bypasses_grants(peer) {
+    pub(crate) fn set_override(&mut self, grant_override: Option<GrantOverride>) {
+        self.grant_override = grant_override;
+    }
+
+    fn asks_witness(&self) -> bool {
+        self.grant.record.asks == GrantRequest::Arbiter
+            && matches!(self.grant.arbiter(), Some(GrantArbiter::Witness(_)))
+    }
+
+    fn next_record(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRecord> {
+        if self.bypasses_grants(peer) {
             return Some(GrantRecord::UNKNOWN);
         }
-        let standing = &copy.grant;
-        let holds = self.groups[index].claim_state().is_held();
-        let heard = copy.announcement_of(peer).and_then(|word| standing.on_announcement(word, holds));
-        let answered = || copy.answer.and_then(|(mark, line)| standing.on_witness_term(mark, line));
-        heard.or_else(answered).or_else(|| match self.needs_grant(index, copy, peer) {
-            _ if standing.has_grant() => self.return_grant(index, copy, peer),
-            Some(asks) => self.acquire_grant(copy, peer, asks),
+        let standing = &self.grant;
+        let holds = cluster.groups[index].claim_state().is_held();
+        let heard = self.announcement_of(peer).and_then(|word| standing.on_announcement(word, holds));
+        let answered = || self.answer.and_then(|(mark, line)| standing.on_witness_term(mark, line));
+        heard.or_else(answered).or_else(|| match self.needs_grant(cluster, index, peer) {
+            _ if standing.has_grant() => self.return_grant(cluster, index, peer),
+            Some(asks) => self.acquire_grant(cluster, peer, asks),
             None => None,
         })
     }
 
     /// The arbiter to record when the replicas are next in sync. It issues the grant if one node is unreachable.
-    pub(super) fn arbiter(&self, copy: &LocalReplica) -> GrantArbiter {
-        match self.witness_identity() {
+    pub(super) fn arbiter(&self, cluster: &Cluster) -> GrantArbiter {
+        match cluster.quorum.witness_identity(cluster.context()) {
             Some(mark) => GrantArbiter::Witness(mark),
-            None if self.settings.fenced.len() == self.settings.nodes.len() => GrantArbiter::Fence,
-            None if copy.settings.risk => GrantArbiter::Silence,
+            None if cluster.settings.fenced.len() == cluster.settings.nodes.len() => GrantArbiter::Fence,
+            None if self.settings.risk => GrantArbiter::Silence,
             None => GrantArbiter::Nobody,
         }
     }
 
-    fn needs_grant(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> Option<GrantRequest> {
-        let group = &self.groups[index];
+    fn needs_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRequest> {
+        let group = &cluster.groups[index];
         // Take the grant from a peer that is shutting down, so that a planned stop does not block writes.
-        let inherits = peer.is_alive() && peer.is_leaving() && !self.incarnation.is_leaving();
-        if group.hold().is_some() || copy.has_waiting_handler() && !group.is_stopping() {
-            let arbiter = self.arbiter(copy);
+        let inherits = peer.is_alive() && peer.is_leaving() && !cluster.incarnation.is_leaving();
+        if group.hold().is_some() || self.has_waiting_handler() && !group.is_stopping() {
+            let arbiter = self.arbiter(cluster);
             // Wait a deadtime before changing the arbiter: a daemon that has just started has no answer from the
             // witness yet.
-            let settled = self.clock.due(self.incarnation.started + self.deadtime());
-            let stale = copy.grant.arbiter() != Some(arbiter) || arbiter == GrantArbiter::Nobody;
-            let peer_asks = copy.announcement_of(peer).is_some_and(|word| word.asks != GrantRequest::Nobody);
-            let needs = self.should_go_standalone(index, copy, peer) || !copy.grant.in_sync || inherits || peer_asks;
+            let settled = cluster.clock.due(cluster.incarnation.started + cluster.deadtime());
+            let stale = self.grant.arbiter() != Some(arbiter) || arbiter == GrantArbiter::Nobody;
+            let peer_asks = self.announcement_of(peer).is_some_and(|word| word.asks != GrantRequest::Nobody);
+            let needs = self.should_go_standalone(cluster, index, peer) || !self.grant.in_sync || inherits || peer_asks;
             return (needs || stale && settled).then_some(GrantRequest::AsPrimary);
         }
-        if matches!(self.promotion(index, copy, peer), PromotionDecision::Pending | PromotionDecision::Refused(_)) {
+        if matches!(
+            self.promotion(&cluster.clock, &cluster.groups[index], peer),
+            PromotionDecision::Pending | PromotionDecision::Refused(_)
+        ) {
             return None;
         }
-        let takes = || matches!(safety::examine(self, index), Err(StartBlocker::NoWriteGrant { .. }));
-        let inherits = inherits && group.is_free() && copy.term().number > 0;
+        let takes = || matches!(safety::examine(cluster, index), Err(StartBlocker::NoWriteGrant { .. }));
+        let inherits = inherits && group.is_free() && self.term().number > 0;
         (inherits || group.claim_state() == ClaimState::Want && takes()).then_some(GrantRequest::AsStandby)
     }
 
-    fn acquire_grant(&self, copy: &LocalReplica, peer: &Peer, asks: GrantRequest) -> Option<GrantRecord> {
-        let standing = &copy.grant;
-        let last = copy.last_announcement(peer);
+    fn acquire_grant(&self, cluster: &Cluster, peer: &Peer, asks: GrantRequest) -> Option<GrantRecord> {
+        let standing = &self.grant;
+        let last = self.last_announcement(peer);
         let unanswered =
-            standing.record.asks != GrantRequest::Nobody && self.clock.due(copy.changed + GRANT_RESPONSE_TIMEOUT);
+            standing.record.asks != GrantRequest::Nobody && cluster.clock.due(self.changed + GRANT_RESPONSE_TIMEOUT);
         let seized = || standing.seize(last.map_or(0, |word| word.term.number));
         let silent = peer.is_gone();
         let arbiter = match standing.arbiter() {
-            Some(GrantArbiter::Nobody) if copy.settings.risk => GrantArbiter::Silence,
+            Some(GrantArbiter::Nobody) if self.settings.risk => GrantArbiter::Silence,
             Some(arbiter) => arbiter,
             None => {
-                return (copy.grant_override == Some(GrantOverride::Loss) && self.is_grant_stuck_on_peer(copy, peer))
+                return (self.grant_override == Some(GrantOverride::Loss) && self.is_grant_stuck_on_peer(peer))
                     .then(seized);
             }
         };
         let turns = match arbiter {
-            GrantArbiter::Witness(_) => self.is_gone_or_failing(peer) || unanswered,
+            GrantArbiter::Witness(_) => peer.is_gone_or_failing(cluster) || unanswered,
             GrantArbiter::Silence if silent && asks == GrantRequest::AsPrimary => {
                 return Some(standing.take_next_term());
             }
             GrantArbiter::Silence if silent => return Some(seized()),
             GrantArbiter::Fence | GrantArbiter::Silence | GrantArbiter::Nobody => false,
         };
-        let ask = standing.request(if turns { GrantRequest::Arbiter } else { asks }, copy.announcement_of(peer));
+        let ask = standing.request(if turns { GrantRequest::Arbiter } else { asks }, self.announcement_of(peer));
         let fenced = if peer.fencing.is_off() { last.and_then(|last| standing.fenced(last)) } else { None };
         // Seizing the grant loses nothing if the peer cannot have gone standalone: there is no arbiter, or the arbiter
         // is a fence device and this daemon saw the peer fail without asking for the grant.
-        let harmless = arbiter == GrantArbiter::Nobody && copy.term().number > 0 || fenced.is_some();
-        match copy.grant_override {
+        let harmless = arbiter == GrantArbiter::Nobody && self.term().number > 0 || fenced.is_some();
+        match self.grant_override {
             Some(_) if silent && harmless => Some(seized()),
             Some(GrantOverride::Loss)
                 if unanswered || ask.is_none() && standing.record.asks == GrantRequest::Nobody =>
@@ -172,85 +238,26 @@ impl Cluster {
     }
 
     /// Whether it is pointless to wait for the peer to give the grant back. The peer may not even know that it has it.
-    fn is_grant_stuck_on_peer(&self, copy: &LocalReplica, peer: &Peer) -> bool {
-        copy.announcement_of(peer).is_none_or(|word| !word.in_sync || word.term.number + 1 < copy.term().number)
+    fn is_grant_stuck_on_peer(&self, peer: &Peer) -> bool {
+        self.announcement_of(peer).is_none_or(|word| !word.in_sync || word.term.number + 1 < self.term().number)
     }
 
     /// Returns the record that gives the grant back, once the replicas are in sync. Without an arbiter the primary
     /// keeps the grant, so that a failure of the peer does not block writes.
-    fn return_grant(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> Option<GrantRecord> {
-        let group = &self.groups[index];
-        let arbiter = self.arbiter(copy);
+    fn return_grant(&self, cluster: &Cluster, index: usize, peer: &Peer) -> Option<GrantRecord> {
+        let group = &cluster.groups[index];
+        let arbiter = self.arbiter(cluster);
         let wanted = match group.claim_state() {
             ClaimState::Idle => true,
             ClaimState::Running => {
                 arbiter != GrantArbiter::Nobody
-                    && copy.sync_state() == Some(SyncState::InSync)
-                    && !self.should_go_standalone(index, copy, peer)
+                    && self.sync_state() == Some(SyncState::InSync)
+                    && !self.should_go_standalone(cluster, index, peer)
             }
             _ => false,
         };
         // If both nodes are shutting down, give the grant back: either of them may be started first.
-        let stays = !peer.is_leaving() || self.incarnation.is_leaving();
-        if wanted && stays { copy.grant.return_grant(copy.announcement_of(peer)?, arbiter) } else { None }
-    }
-
-    /// Whether this node needs the write grant and would get it by fencing the peer.
-    pub(crate) fn grant_awaits_fence(&self, index: usize) -> bool {
-        self.replica(index).is_some_and(|(copy, peer)| {
-            let counts = copy.last_announcement(peer).is_some_and(|last| copy.grant.fenced(last).is_some());
-            counts && self.needs_grant(index, copy, peer).is_some()
-        })
-    }
-
-    fn request_grant_from_store(&mut self, index: usize) {
-        let Some(copy) = self.groups[index].replica.as_ref().filter(|copy| copy.asks_witness()) else { return };
-        if self.has_witness_store() && copy.folder.is_none_or(|again| again != NEVER && self.clock.due(again)) {
-            let question = NetworkRequest::Grant { copy: copy.settings.id, number: copy.term().number + 1 };
-            self.outbox.push(Output::Question(question));
-            self.groups[index].replica.iter_mut().for_each(|copy| copy.folder = Some(NEVER));
-        }
-    }
-
-    /// Records the witness's identity and term for a replica. `answer` is `None` if the request failed.
-    pub(crate) fn on_witness_term(&mut self, id: GroupId, answer: Option<(u32, GrantTerm)>) {
-        let again = self.clock.now + GRANT_RESPONSE_TIMEOUT;
-        let copies = self.groups.iter_mut().filter_map(|group| group.replica.as_mut());
-        for copy in copies.filter(|copy| copy.settings.id == id) {
-            copy.answer = answer.filter(|(_, line)| line.number < GrantTerm::NUMBER_MAX).or(copy.answer);
-            copy.folder = Some(again);
-        }
-    }
-
-    /// When to send an extra heartbeat, because a grant request is unanswered or the peer has an older term.
-    pub(crate) fn next_grant_retry(&self) -> Option<Moment> {
-        let open = |copy: &LocalReplica| {
-            let unheard =
-                self.partner().and_then(|peer| copy.announcement_of(peer)).is_some_and(|w| w.term < copy.term());
-            (unheard || copy.grant.record.asks != GrantRequest::Nobody)
-                && self.clock.now.since(copy.changed) < FAST_RETRY_PERIOD
-        };
-        self.replicas().any(open).then(|| self.sender.last_sent_at + FAST_INTERVAL.min(self.keepalive()))
-    }
-
-    /// Whether the shutdown must still wait for the write grant to pass to the peer.
-    pub(crate) fn is_handing_over(&self) -> bool {
-        (0..self.groups.len()).filter_map(|index| Some((index, self.replica(index)?))).any(|(index, (copy, peer))| {
-            let open = match copy.announcement_of(peer) {
-                Some(word) if peer.is_leaving() => copy.grant.has_grant() || word.term != copy.term(),
-                Some(word) => !copy.grant.is_stale() || word.term != copy.term(),
-                None => false,
-            };
-            let can = copy.grant.in_sync || copy.grant.is_stale();
-            let since = self.incarnation.leaves_since.max(self.groups[index].explanation.since);
-            open && can && self.incarnation.hands.up && !self.clock.due(since + GRANT_HANDOVER_TIMEOUT)
-        })
-    }
-}
-
-impl LocalReplica {
-    fn asks_witness(&self) -> bool {
-        self.grant.record.asks == GrantRequest::Arbiter
-            && matches!(self.grant.arbiter(), Some(GrantArbiter::Witness(_)))
+        let stays = !peer.is_leaving() || cluster.incarnation.is_leaving();
+        if wanted && stays { self.grant.return_grant(self.announcement_of(peer)?, arbiter) } else { None }
     }
 }

@@ -2,8 +2,12 @@
 //!
 //! See requests.rs for the write grant. The hands process runs the replica script.
 
+use super::grant_state::GrantState;
 use super::{GrantPersistence, LocalReplica};
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, OutputQueue};
+use crate::group::ManagedGroup;
+use crate::node::HeartbeatSender;
 use crate::peer::Peer;
 use std::time::Duration;
 use systole_types::api::input::{ClusterResponse, RequestId};
@@ -12,6 +16,7 @@ use systole_types::grant::{ReplicaInstruction, ReplicaObservation, ReplicaRole, 
 use systole_types::message::beat::{Claim, ClaimState, Fitness};
 use systole_types::names::GroupId;
 use systole_types::replication::DetailKind;
+use systole_types::settings::ClusterSettings;
 
 /// The primary replicates synchronously once the replica lags by no more than this.
 const NEAR_BYTES: u64 = 16 << 20;
@@ -21,6 +26,17 @@ const STANDALONE_DELAY: Duration = Duration::from_secs(1);
 /// arrives.
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(10);
 const HANDLERS_MAX: usize = 64;
+
+/// The next state of a replica, as decided by [`plan_role`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RolePlan {
+    group: GroupId,
+    role: ReplicaRole,
+    grant: GrantState,
+    keep_primary: bool,
+    /// Neither node holds the group, and they compare their data.
+    comparing: bool,
+}
 
 impl LocalReplica {
     fn role(&self) -> ReplicaRole {
@@ -41,7 +57,7 @@ impl LocalReplica {
     }
 
     /// Whether a replication handler is waiting for the write grant.
-    pub(super) fn has_waiting_handler(&self) -> bool {
+    pub(crate) fn has_waiting_handler(&self) -> bool {
         !self.handlers.is_empty()
     }
 
@@ -50,130 +66,103 @@ impl LocalReplica {
         self.handlers.drain(..).map(|(id, _)| id)
     }
 
-    pub(super) fn is_standalone(&self) -> bool {
+    pub(crate) fn is_standalone(&self) -> bool {
         self.role() == ReplicaRole::Standalone
     }
-}
 
-impl Cluster {
-    pub(crate) fn on_replica_observation(
-        &mut self,
-        group: GroupId,
-        ReplicaObservation { serial, writes, fit, facts }: ReplicaObservation,
-    ) {
-        let now = self.clock.now;
-        let Some(copy) = self.replica_mut(group) else { return };
+    pub(crate) fn observe(&mut self, clock: &CoreClock, observation: ReplicaObservation, sender: &mut HeartbeatSender) {
+        let ReplicaObservation { serial, writes, fit, facts } = observation;
+        let now = clock.now;
         // Progress can wait for the next heartbeat; a promotion should not.
-        let urgent = copy.settings.reports && (copy.seen.writes != writes || copy.data() != Some(facts.data));
-        if copy.detail(DetailKind::Step) != facts.text(DetailKind::Step) {
-            copy.seen.step_since = Some(now);
+        let urgent = self.settings.reports && (self.seen.writes != writes || self.data() != Some(facts.data));
+        if self.detail(DetailKind::Step) != facts.text(DetailKind::Step) {
+            self.seen.step_since = Some(now);
         }
-        copy.verified |= writes || fit == Ok(SyncState::InSync);
-        let seen = &mut copy.seen;
+        self.verified |= writes || fit == Ok(SyncState::InSync);
+        let seen = &mut self.seen;
         seen.facts = Some(*facts);
         let before = if seen.writes == writes { seen.fit } else { None };
         seen.writes = writes;
         seen.fit = fit.as_ref().ok().map(|fit| (serial, *fit)).or(before);
         seen.trouble = fit.err();
         if urgent {
-            self.sender.send_now();
+            sender.send_now();
         }
-    }
-
-    /// Whether the peer is dead, has shut down, or has just stopped responding.
-    pub(super) fn is_gone_or_failing(&self, peer: &Peer) -> bool {
-        peer.is_gone() || self.first_sign(peer).is_some()
     }
 
     /// Whether the primary should go standalone. Never while the group is moving to the peer, whose data would become
     /// stale.
-    pub(super) fn should_go_standalone(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> bool {
-        let group = &self.groups[index];
-        let stays = group.hold().filter(|_| copy.seen.writes && self.fitness(index) != Fitness::NoCarrier);
-        let tried = |up: bool| up || self.clock.due(group.explanation.since + STANDALONE_DELAY);
-        copy.has_waiting_handler() && !group.is_stopping()
-            || stays.is_some_and(|hold| self.is_gone_or_failing(peer) || copy.has_lost_replica() && tried(hold.up))
+    pub(super) fn should_go_standalone(&self, cluster: &Cluster, index: usize, peer: &Peer) -> bool {
+        let group = &cluster.groups[index];
+        let stays = group.hold().filter(|_| self.seen.writes && cluster.fitness(index) != Fitness::NoCarrier);
+        let tried = |up: bool| up || cluster.clock.due(group.explanation.since + STANDALONE_DELAY);
+        self.has_waiting_handler() && !group.is_stopping()
+            || stays.is_some_and(|hold| peer.is_gone_or_failing(cluster) || self.has_lost_replica() && tried(hold.up))
     }
 
-    pub(super) fn update_replica_role(&mut self, index: usize) {
-        let Some((copy, peer)) = self.replica(index) else { return };
-        let role = self.role(index, copy, peer);
-        let mut standing = copy.grant;
-        // A peer that is several terms behind has lost its state, and perhaps its data too.
-        let lags = copy.announcement_of(peer).is_some_and(|word| word.term.number + 1 < copy.term().number);
-        let both = if copy.seen.writes { role == ReplicaRole::Synchronous } else { self.groups[index].is_free() };
-        match copy.sync_state().filter(|_| role == copy.role()) {
-            _ if role == ReplicaRole::Standalone => _ = standing.go_standalone(),
-            _ if copy.is_origin() => standing.in_sync = false,
-            _ if lags => standing.in_sync = false,
-            _ if self.groups[index].is_free() && standing.has_grant() && copy.has_lost_its_log_tail(peer) => {
-                standing.in_sync = true
-            }
-            Some(SyncState::InSync) if both && standing.has_grant() => standing.in_sync = true,
-            Some(SyncState::Behind(_)) if copy.seen.writes => standing.in_sync = false,
-            _ => {}
+    /// Adopts the plan and instructs the hands process. Returns the change to report, if any.
+    pub(crate) fn apply_role(
+        &mut self,
+        clock: &CoreClock,
+        plan: RolePlan,
+        sender: &mut HeartbeatSender,
+        outbox: &mut OutputQueue,
+    ) -> Option<ReplicationChange> {
+        let RolePlan { group, role, grant: standing, keep_primary, comparing } = plan;
+        self.comparing_since = comparing.then_some(self.comparing_since.unwrap_or(clock.now));
+        if std::mem::replace(&mut self.grant, standing) != standing {
+            sender.send_now();
         }
-        let keep_primary = standing.has_grant() && !standing.in_sync && self.could_go_back(index, copy, peer);
-        let comparing = self.is_comparing(index, copy, peer);
-        let group = self.groups[index].settings.id;
-        let Some(copy) = &mut self.groups[index].replica else { return };
-        copy.comparing_since = comparing.then_some(copy.comparing_since.unwrap_or(self.clock.now));
-        if std::mem::replace(&mut copy.grant, standing) != standing {
-            self.sender.send_now();
+        if self.instruction.is_none() || role != self.role() {
+            self.serials += 1;
         }
-        if copy.instruction.is_none() || role != copy.role() {
-            copy.serials += 1;
+        let steer = ReplicaInstruction { serial: self.serials, role, keep_primary };
+        if self.instruction.replace(steer) != Some(steer) {
+            outbox.push(Output::Steer { group, steer });
         }
-        let steer = ReplicaInstruction { serial: copy.serials, role, keep_primary };
-        if copy.instruction.replace(steer) != Some(steer) {
-            self.outbox.push(Output::Steer { group, steer });
-        }
-        let alone = role == ReplicaRole::Standalone || copy.told_alone && !standing.in_sync && standing.has_grant();
-        if std::mem::replace(&mut copy.told_alone, alone) != alone && (alone || standing.in_sync) {
-            self.emit_replica_event(index, if alone { ReplicationChange::Alone } else { ReplicationChange::Complete });
-        }
-        self.answer_handlers(index, role == ReplicaRole::Standalone);
+        let alone = role == ReplicaRole::Standalone || self.told_alone && !standing.in_sync && standing.has_grant();
+        let changed = std::mem::replace(&mut self.told_alone, alone) != alone && (alone || standing.in_sync);
+        changed.then_some(if alone { ReplicationChange::Alone } else { ReplicationChange::Complete })
     }
 
     /// Is the group starting here, with a peer that would catch up meanwhile and could then run it?
-    fn could_go_back(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> bool {
-        let group = &self.groups[index];
+    fn could_go_back(&self, group: &ManagedGroup, peer: &Peer) -> bool {
         let able = |claim: &Claim| matches!(claim.fitness, Fitness::Fit | Fitness::Unable) && !peer.is_leaving();
-        let follows_early = copy.settings.reports && copy.report_of(peer).is_some();
+        let follows_early = self.settings.reports && self.report_of(peer).is_some();
         follows_early && group.claim_state() == ClaimState::Starting && peer.claim(group.settings.id).is_some_and(able)
     }
 
-    fn role(&self, index: usize, copy: &LocalReplica, peer: &Peer) -> ReplicaRole {
-        let group = &self.groups[index];
-        let standing = &copy.grant;
+    fn next_role(&self, cluster: &Cluster, index: usize, peer: &Peer) -> ReplicaRole {
+        let group = &cluster.groups[index];
+        let standing = &self.grant;
         if group.is_free() {
             // Rejoin only if the peer reports this replica as out of sync. Otherwise it may give the grant back in the
             // middle of the rejoin.
-            let behind = copy.last_announcement(peer).is_some_and(|word| word.term == copy.term() && !word.in_sync);
+            let behind = self.last_announcement(peer).is_some_and(|word| word.term == self.term() && !word.in_sync);
             // Do not rejoin before the peer's database has been promoted.
-            let promoted = copy.report_of(peer).is_some_and(|report| report.primary);
+            let promoted = self.report_of(peer).is_some_and(|report| report.primary);
             let starts = |claim: &Claim| !promoted && matches!(claim.state, ClaimState::Want | ClaimState::Starting);
             let early =
-                peer.claim(group.settings.id).is_some_and(starts) && !matches!(copy.role(), ReplicaRole::Rejoin { .. });
-            let follows = standing.is_stale() && behind && !early && !self.is_maintained(group.settings.id);
+                peer.claim(group.settings.id).is_some_and(starts) && !matches!(self.role(), ReplicaRole::Rejoin { .. });
+            let follows = standing.is_stale() && behind && !early && !cluster.maintenance.covers(group.settings.id);
             return if follows { ReplicaRole::Rejoin { aside: standing.record.aside } } else { ReplicaRole::Watch };
         }
-        let entitled = standing.has_grant() || copy.bypasses_grants(peer);
-        let settled = matches!(self.grant_store, GrantPersistence::Written);
-        match (copy.role(), copy.sync_state()) {
+        let entitled = standing.has_grant() || self.bypasses_grants(peer);
+        let settled = matches!(cluster.grant_store, GrantPersistence::Written);
+        match (self.role(), self.sync_state()) {
             (ReplicaRole::Standalone, _) if !entitled => ReplicaRole::Watch,
             (ReplicaRole::Watch | ReplicaRole::Synchronous | ReplicaRole::Abort, _)
-                if group.is_stopping() && (copy.has_lost_replica() || copy.has_waiting_handler()) =>
+                if group.is_stopping() && (self.has_lost_replica() || self.has_waiting_handler()) =>
             {
                 ReplicaRole::Abort
             }
             (ReplicaRole::Abort, _) if !group.is_stopping() => ReplicaRole::Watch,
-            (role, _) if self.should_go_standalone(index, copy, peer) => match role {
+            (role, _) if self.should_go_standalone(cluster, index, peer) => match role {
                 _ if entitled && settled => ReplicaRole::Standalone,
                 ReplicaRole::Rejoin { .. } => ReplicaRole::Watch,
                 role => role,
             },
-            (_, Some(fit)) if copy.seen.writes && fit <= SyncState::Behind(NEAR_BYTES) && group.hold().is_some() => {
+            (_, Some(fit)) if self.seen.writes && fit <= SyncState::Behind(NEAR_BYTES) && group.hold().is_some() => {
                 ReplicaRole::Synchronous
             }
             (ReplicaRole::Rejoin { .. }, _) => ReplicaRole::Watch,
@@ -181,36 +170,56 @@ impl Cluster {
         }
     }
 
-    /// Handles a replication handler that has lost its peer and asks to continue standalone. `None` means that the
-    /// answer follows later.
-    pub(crate) fn on_outdate_request(&mut self, id: RequestId, key: &str) -> Option<ClusterResponse> {
-        let until = self.clock.now + self.deadtime() + HANDLER_TIMEOUT;
-        let refused = |why: String| Some(ClusterResponse::Refused { why });
-        let group = self.groups.iter_mut().find(|group| group.settings.key == key);
-        let Some((free, copy)) = group.and_then(|group| Some((group.is_free(), group.replica.as_mut()?))) else {
-            return refused(format!("there is no replicated group named {key} on this node"));
-        };
-        if free || copy.handlers.len() >= HANDLERS_MAX {
-            return refused(format!("{} is not the primary of {key}", self.settings.me));
+    /// Queues the request of a replication handler. Returns false if too many are waiting.
+    pub(crate) fn queue_handler(&mut self, settings: &ClusterSettings, clock: &CoreClock, id: RequestId) -> bool {
+        let has_room = self.handlers.len() < HANDLERS_MAX;
+        if has_room {
+            self.handlers.push((id, clock.now + settings.timing.deadtime() + HANDLER_TIMEOUT));
         }
-        copy.handlers.push((id, until));
-        None
+        has_room
     }
 
-    pub(super) fn answer_handlers(&mut self, index: usize, alone: bool) {
-        if !self.groups[index].replica.as_ref().is_some_and(LocalReplica::has_waiting_handler) {
-            return;
-        }
-        let why = self
-            .why_grant_is_pending(index)
-            .unwrap_or_else(|| "this node has not been allowed to write without its replica".to_owned());
-        let over = self.groups[index].is_free() || self.groups[index].is_stopping() || self.peer_has_grant(index);
-        let Some(copy) = &mut self.groups[index].replica else { return };
-        for (id, _) in copy.handlers.extract_if(.., |(_, until)| alone || over || self.clock.due(*until)) {
-            let said = format!("{} may write without its replica", self.settings.me);
-            let answer =
-                if alone { ClusterResponse::Done { said } } else { ClusterResponse::Refused { why: why.clone() } };
-            self.outbox.push(Output::Answer { id, answer });
+    /// Sends `answer` to the handlers that have timed out, or to all of them if it `is_final`.
+    pub(crate) fn reply_to_handlers(
+        &mut self,
+        clock: &CoreClock,
+        answer: &ClusterResponse,
+        is_final: bool,
+        outbox: &mut OutputQueue,
+    ) {
+        for (id, _) in self.handlers.extract_if(.., |(_, until)| is_final || clock.due(*until)) {
+            outbox.push(Output::Answer { id, answer: answer.clone() });
         }
     }
+}
+
+impl Peer {
+    /// Whether the peer is dead, has shut down, or has just stopped responding.
+    pub(super) fn is_gone_or_failing(&self, cluster: &Cluster) -> bool {
+        self.is_gone() || self.first_sign(cluster.context(), &cluster.quorum).is_some()
+    }
+}
+
+/// Decides the role of the replica, and whether the peer counts as in sync.
+pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
+    let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
+    let role = copy.next_role(cluster, index, peer);
+    let mut standing = copy.grant;
+    // A peer that is several terms behind has lost its state, and perhaps its data too.
+    let lags = copy.announcement_of(peer).is_some_and(|word| word.term.number + 1 < copy.term().number);
+    let both = if copy.seen.writes { role == ReplicaRole::Synchronous } else { cluster.groups[index].is_free() };
+    match copy.sync_state().filter(|_| role == copy.role()) {
+        _ if role == ReplicaRole::Standalone => _ = standing.go_standalone(),
+        _ if copy.is_origin() => standing.in_sync = false,
+        _ if lags => standing.in_sync = false,
+        _ if cluster.groups[index].is_free() && standing.has_grant() && copy.has_lost_its_log_tail(peer) => {
+            standing.in_sync = true
+        }
+        Some(SyncState::InSync) if both && standing.has_grant() => standing.in_sync = true,
+        Some(SyncState::Behind(_)) if copy.seen.writes => standing.in_sync = false,
+        _ => {}
+    }
+    let keep_primary = standing.has_grant() && !standing.in_sync && copy.could_go_back(&cluster.groups[index], peer);
+    let comparing = copy.is_comparing(&cluster.groups[index], peer);
+    Some(RolePlan { group: cluster.groups[index].settings.id, role, grant: standing, keep_primary, comparing })
 }

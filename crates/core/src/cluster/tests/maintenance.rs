@@ -107,7 +107,7 @@ fn a_refusal_leaves_the_maintenance_of_before() {
     on(&mut world, "a", 600);
     world.earlier.insert(name("b"));
     refused(&mut world, "a", maintain(3600), "b did not confirm");
-    let left = world.core("a").maintenance_status().unwrap().left_ms;
+    let left = world.core("a").maintenance.status(world.core("a").context()).unwrap().left_ms;
     assert!((590_000..600_000).contains(&left), "{left}");
 }
 
@@ -163,7 +163,7 @@ fn a_lost_record_is_learnt_from_the_others() {
     world.run(millis(500));
     world.boot("b");
     world.run(secs(30));
-    assert!(world.core("b").maintenance_status().is_some());
+    assert!(world.core("b").maintenance.status(world.core("b").context()).is_some());
     world.power_cut("a");
     world.run(secs(300));
     assert!(world.active_nodes().is_empty());

@@ -11,7 +11,7 @@ fn a_witness_that_has_not_answered_yet_is_neither_healthy_nor_failed() {
     world.boot("a");
     let mut core = world.core("a").clone();
     core.settings.third = Some(QuorumSettings { voter: ThirdVoter::Daemon(name("pi")), digest: 7, extended: true });
-    let check = core.quorum_check().unwrap();
+    let check = core.quorum.safeguard_check(core.context()).unwrap();
     assert_eq!((check.result, check.age_ms), (SafeguardHealth::Unknown, None));
 }
 
@@ -23,7 +23,10 @@ fn a_peer_that_was_just_fenced_fails_a_check_until_the_limit_is_reset() {
     world.run(secs(5));
     let mut core = world.core("a").clone();
     core.peers.get_mut(&name("b")).unwrap().fencing.shot = Some(core.clock.now);
-    assert_eq!(core.fence_limit_checks().map(|check| check.result).collect::<Vec<_>>(), [SafeguardHealth::Failed]);
+    assert_eq!(
+        crate::peer::fence_limit_checks(core.context()).map(|check| check.result).collect::<Vec<_>>(),
+        [SafeguardHealth::Failed]
+    );
     assert_eq!(core.reset_fence_limits(), 1);
-    assert_eq!(core.fence_limit_checks().count(), 0);
+    assert_eq!(crate::peer::fence_limit_checks(core.context()).count(), 0);
 }

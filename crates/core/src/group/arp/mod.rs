@@ -7,7 +7,8 @@ pub(crate) mod state;
 
 use crate::cluster::Cluster;
 use crate::group::{ManagedGroup, placement};
-use crate::peer::{Peer, PeerPresence, dead_timeout};
+use crate::node::LocalNetwork;
+use crate::peer::{self, Peer, PeerPresence, dead_timeout};
 use std::time::Duration;
 use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult, ArpTest, NetworkRequest};
 use systole_types::api::output::{Event, Output};
@@ -40,12 +41,6 @@ enum FirstRound {
 }
 
 impl Cluster {
-    /// Returns the group's probe mode, or `Off` if the network answers ARP from a cache, even for a dead host.
-    pub(crate) fn probing(&self, group: &ManagedGroup) -> ArpProbeMode {
-        let is_cached = self.network.arp_cached.iter().any(|interface| group.settings.interfaces.contains(interface));
-        if is_cached { ArpProbeMode::Off } else { group.settings.probe }
-    }
-
     pub(crate) fn arp_tested(&mut self, ArpTest { interface, node, answered_by, cached }: ArpTest) {
         let is_needed = self.groups.iter().any(|group| group.settings.interfaces.contains(&interface));
         if !is_needed {
@@ -62,12 +57,12 @@ impl Cluster {
 
     /// Returns the result of the group's ARP probes, if it is still valid.
     pub(crate) fn arp_result(&self, index: usize) -> ArpProbeProgress<'_> {
-        let Some(group) = self.groups.get(index).filter(|g| self.probing(g) != ArpProbeMode::Off) else {
+        let Some(group) = self.groups.get(index).filter(|g| self.network.arp_probe_mode(g) != ArpProbeMode::Off) else {
             return ArpProbeProgress::Unasked;
         };
         match &group.arp.answer {
             // An old "no reply" is not valid: a host may have taken the address since.
-            Some((at, ArpProbeResult::Silent)) if self.clock.now.since(*at) > self.rounds().span => {
+            Some((at, ArpProbeResult::Silent)) if self.clock.now.since(*at) > probe_schedule(self).span => {
                 ArpProbeProgress::Asking
             }
             Some((_, wire)) => ArpProbeProgress::Said(wire),
@@ -76,85 +71,18 @@ impl Cluster {
         }
     }
 
-    fn rounds(&self) -> ProbeSchedule {
-        if let Some((since, span)) = self.judged().filter_map(|peer| self.fast_arp_schedule(peer)).min() {
-            return ProbeSchedule { span, first: FirstRound::At(since) };
-        }
-        let early = self.judged().filter_map(|peer| self.fast_timeout(peer).ok()).map(|early| early.after).min();
-        let (span, before) = spans(early.unwrap_or(self.deadtime()));
-        ProbeSchedule { span, first: FirstRound::Before(before, early) }
-    }
-
     /// Returns whether a reply to an ARP probe prevents this node from taking the group.
     pub(crate) fn is_blocked_by_arp_reply(&self, index: usize) -> bool {
         let heeds = self.groups.get(index).is_some_and(|g| g.settings.probe == ArpProbeMode::On);
         heeds && matches!(self.arp_result(index), ArpProbeProgress::Said(ArpProbeResult::Answered { .. }))
     }
 
-    /// Returns the time from which the group's addresses should be probed, or `None` if no probe is needed.
-    fn suspected_since(&self, index: usize, rounds: ProbeSchedule) -> Option<Moment> {
-        let group = self.groups.get(index)?;
-        if self.leftover_needs_arp_probe(index)
-            && group.settings.probe != ArpProbeMode::Off
-            && self.incarnation.hands.up
-        {
-            return Some(self.clock.now);
-        }
-        let free = group.is_free();
-        if self.probing(group) == ArpProbeMode::Off || !free || !self.incarnation.hands.up || self.clock.stalls.draining
-        {
-            return None;
-        }
-        // Probe for a failed group too: it is retried here as soon as no peer runs it.
-        if !matches!(self.fitness(index), Fitness::Fit | Fitness::Failed)
-            || group.settings.rank(&self.settings.me).is_none()
-        {
-            return None;
-        }
-        // When two nodes probe at once, one gives way. A node without quorum must not push aside the node that has it.
-        if self.lacks_quorum() {
-            return None;
-        }
-        // Without an open link this node cannot start the group, and its probes would look like an active node to its peer.
-        if self.network.links.values().all(|medium| !medium.open) {
-            return None;
-        }
-        let is_open = |peer: &Peer| {
-            peer.lacks_group(group.settings.id) || !self.judges_silence() && self.is_declared_off(peer, group)
-        };
-        if group.claim_state() == ClaimState::Want && self.peers.values().any(is_open) {
-            return Some(self.clock.now);
-        }
-        self.judged().filter_map(|peer| self.suspects(peer, group, rounds)).min()
-    }
-
-    fn suspects(&self, peer: &Peer, group: &ManagedGroup, rounds: ProbeSchedule) -> Option<Moment> {
-        let timing = self.settings.timing;
-        let wishes = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
-        let goes_first = |other: &Peer| wishes(other) && placement::has_priority(&group.settings, self, other);
-        let doubted = || !self.is_shutdown_recent(peer);
-        match (peer.presence, dead_timeout(peer, timing)) {
-            (PeerPresence::Left, _) if group.claim_state() == ClaimState::Want && doubted() => Some(self.clock.now),
-            (PeerPresence::Dead(_), _)
-                if group.claim_state() == ClaimState::Want && !self.peers.values().any(goes_first) =>
-            {
-                Some(self.clock.now)
-            }
-            (_, Some(limit)) if placement::is_next(group, peer, self) => Some(match rounds.first {
-                FirstRound::At(since) => since,
-                FirstRound::Before(_, None) => peer.heard.silence.reaches(limit - spans(limit).1),
-                FirstRound::Before(before, Some(early)) => peer.heard.silence.reaches(early - before),
-            }),
-            _ => None,
-        }
-    }
-
     /// Starts the rounds of ARP probes that are due.
     pub(crate) fn start_arp_probes(&mut self) {
         let now = self.clock.now;
-        let rounds = self.rounds();
+        let rounds = probe_schedule(self);
         for index in 0..self.groups.len() {
-            let since = self.suspected_since(index, rounds).filter(|at| self.clock.due(*at));
+            let since = suspected_since(self, index, rounds).filter(|at| self.clock.due(*at));
             let Some(group) = self.groups.get_mut(index) else { continue };
             if since.is_none() {
                 // Let a round finish after the group has started: its result can reveal an address conflict.
@@ -204,5 +132,89 @@ impl Cluster {
             group.arp.told = Some(wire.clone());
             self.emit(Event::ArpProbe { group: id, key, wire, held });
         }
+    }
+}
+
+impl LocalNetwork {
+    /// Returns the group's probe mode, or `Off` if the network answers ARP from a cache, even for a dead host.
+    pub(crate) fn arp_probe_mode(&self, group: &ManagedGroup) -> ArpProbeMode {
+        let is_cached = self.arp_cached.iter().any(|interface| group.settings.interfaces.contains(interface));
+        if is_cached { ArpProbeMode::Off } else { group.settings.probe }
+    }
+}
+
+fn probe_schedule(cluster: &Cluster) -> ProbeSchedule {
+    if let Some((since, span)) =
+        peer::failover_sources(cluster).filter_map(|peer| peer.fast_arp_schedule(cluster)).min()
+    {
+        return ProbeSchedule { span, first: FirstRound::At(since) };
+    }
+    let early = peer::failover_sources(cluster)
+        .filter_map(|peer| peer.fast_timeout(cluster).ok())
+        .map(|early| early.after)
+        .min();
+    let (span, before) = spans(early.unwrap_or(cluster.deadtime()));
+    ProbeSchedule { span, first: FirstRound::Before(before, early) }
+}
+
+/// Returns the time from which the group's addresses should be probed, or `None` if no probe is needed.
+fn suspected_since(cluster: &Cluster, index: usize, rounds: ProbeSchedule) -> Option<Moment> {
+    let group = cluster.groups.get(index)?;
+    if cluster.leftover_needs_arp_probe(index)
+        && group.settings.probe != ArpProbeMode::Off
+        && cluster.incarnation.hands.up
+    {
+        return Some(cluster.clock.now);
+    }
+    let free = group.is_free();
+    if cluster.network.arp_probe_mode(group) == ArpProbeMode::Off
+        || !free
+        || !cluster.incarnation.hands.up
+        || cluster.clock.stalls.draining
+    {
+        return None;
+    }
+    // Probe for a failed group too: it is retried here as soon as no peer runs it.
+    if !matches!(cluster.fitness(index), Fitness::Fit | Fitness::Failed)
+        || group.settings.rank(&cluster.settings.me).is_none()
+    {
+        return None;
+    }
+    // When two nodes probe at once, one gives way. A node without quorum must not push aside the node that has it.
+    if cluster.quorum.lacks_quorum(cluster.context()) {
+        return None;
+    }
+    // Without an open link this node cannot start the group, and its probes would look like an active node to its peer.
+    if cluster.network.links.values().all(|medium| !medium.open) {
+        return None;
+    }
+    let is_open = |peer: &Peer| {
+        peer.lacks_group(group.settings.id)
+            || !cluster.quorum.judges_silence(cluster.context()) && peer.is_declared_off(group)
+    };
+    if group.claim_state() == ClaimState::Want && cluster.peers.values().any(is_open) {
+        return Some(cluster.clock.now);
+    }
+    peer::failover_sources(cluster).filter_map(|peer| suspects(cluster, peer, group, rounds)).min()
+}
+
+fn suspects(cluster: &Cluster, peer: &Peer, group: &ManagedGroup, rounds: ProbeSchedule) -> Option<Moment> {
+    let timing = cluster.settings.timing;
+    let wishes = |other: &Peer| other.claim(group.settings.id).is_some_and(|claim| claim.state == ClaimState::Want);
+    let goes_first = |other: &Peer| wishes(other) && placement::has_priority(&group.settings, cluster, other);
+    let doubted = || !peer.is_shutdown_recent(cluster.context());
+    match (peer.presence, dead_timeout(peer, timing)) {
+        (PeerPresence::Left, _) if group.claim_state() == ClaimState::Want && doubted() => Some(cluster.clock.now),
+        (PeerPresence::Dead(_), _)
+            if group.claim_state() == ClaimState::Want && !cluster.peers.values().any(goes_first) =>
+        {
+            Some(cluster.clock.now)
+        }
+        (_, Some(limit)) if placement::is_next(group, peer, cluster) => Some(match rounds.first {
+            FirstRound::At(since) => since,
+            FirstRound::Before(_, None) => peer.heard.silence.reaches(limit - spans(limit).1),
+            FirstRound::Before(before, Some(early)) => peer.heard.silence.reaches(early - before),
+        }),
+        _ => None,
     }
 }

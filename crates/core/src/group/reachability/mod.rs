@@ -72,7 +72,7 @@ impl Cluster {
         if let Some(ours) = self.pings.count() {
             return Some(ReachComparison { ours, theirs: peer.reached()?, of: OutsideHostKind::Pings });
         }
-        self.compare_neighbours(peer, group)
+        self.network.compare_neighbours(peer, group)
     }
 
     pub(crate) fn pinged(&mut self, node: &NodeName) {

@@ -2,16 +2,15 @@
 
 pub(crate) mod history;
 
-use crate::cluster::Cluster;
-use crate::group::placement;
-use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX};
-use crate::peer::{Peer, PeerPresence};
+use crate::cluster::{Cluster, RuleContext};
+use crate::group::{DeferredFailure, GroupStep, RETRY_DELAY_MAX, placement};
+use crate::legacy;
+use crate::peer::{Peer, PeerPresence, Peers};
 use std::time::Duration;
 use systole_types::api::job::{JobKind, WarmState};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::GroupId;
-use systole_types::time::Moment;
-use systole_types::time::ms;
+use systole_types::time::{Moment, ms};
 
 /// If a group has failed on two nodes, they retry in turn. Each waits this long for the other to begin.
 const TURN: Duration = Duration::from_millis(500);
@@ -23,7 +22,7 @@ impl Cluster {
     /// failure.
     pub(crate) fn resource_failed(&mut self, id: GroupId, why: &str) {
         let Some(index) = self.index_of(id) else { return };
-        if self.is_maintained(id) {
+        if self.maintenance.covers(id) {
             let step = self.groups[index].leave_failed(why, self.clock.now);
             return self.apply_step(index, step);
         }
@@ -65,7 +64,7 @@ impl Cluster {
         let runs = group.hold().is_some() && group.claim_state() == ClaimState::Running && group.job.is_none();
         if runs
             && self.incarnation.hands.up
-            && !self.is_maintained(id)
+            && !self.maintenance.covers(id)
             && let Some(successor) = placement::successor(group, self)
         {
             let step = self.groups[index].fail_start_late(why, successor, self.clock.now);
@@ -111,7 +110,7 @@ impl Cluster {
         if let Some(failed) = &mut self.groups[index].failures.failed {
             failed.unserved_since = if served { None } else { failed.unserved_since.or(Some(now)) };
         }
-        let due = self.retry_at(index).is_some_and(|at| self.clock.due(at));
+        let due = retry_at(self.context(), index).is_some_and(|at| self.clock.due(at));
         if due && self.groups[index].is_free() {
             let why = if served {
                 "retrying the group: the waiting time after its failure on this node has passed"
@@ -123,39 +122,11 @@ impl Cluster {
         }
     }
 
-    /// Returns when a group that failed on this node may be retried, or `None` if it has not failed.
-    ///
-    /// An outage is the worst outcome, so the long ban applies only while a peer runs the group.
-    pub(crate) fn retry_at(&self, index: usize) -> Option<Moment> {
-        let group = &self.groups[index];
-        let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
-            return group.failures.barred_until(&group.settings.retries);
-        };
-        let id = group.settings.id;
-        // A peer whose newest message is not yet accepted may be running the group.
-        let may_take = |p: &Peer| is_unknown(p) || p.candidate.is_some() || p.is_fit(id);
-        let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
-        let is_unable = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Unable);
-        let had_it_last = group.epochs.held >= group.epochs.known;
-        let others_first = if self.peers.values().any(may_take) {
-            // Leave the group to the healthy peer. Retry here only if that peer does not start it in time.
-            unserved_since + RETRY_DELAY_MAX
-        } else if group.settings.replica.is_some_and(|copy| copy.reports) && self.peers.values().any(is_unable) {
-            unserved_since + REPLICA_REPORTS_WITHIN
-        } else if had_it_last && self.peers.values().any(failed_too) {
-            // The group failed here last, so the peer gets the next attempt.
-            group.failures.given_up_at().map_or(unserved_since, |at| at + TURN)
-        } else {
-            unserved_since
-        };
-        Some(group.failures.next_try().max(others_first))
-    }
-
     /// Returns whether a peer holds the group and has carrier.
     pub(crate) fn is_served_elsewhere(&self, index: usize) -> bool {
         let id = self.groups[index].settings.id;
         let serves = |p: &Peer| p.claim(id).is_some_and(|c| c.state.is_held() && c.fitness != Fitness::NoCarrier);
-        self.peers.values().any(serves) || self.legacy_peer().is_some() && self.legacy_peer_holds(index)
+        self.peers.values().any(serves) || self.legacy_peer().is_some() && legacy::legacy_peer_holds(self, index)
     }
 
     /// Returns whether every peer is down or has reported that it cannot run the group.
@@ -163,31 +134,59 @@ impl Cluster {
         let id = self.groups[index].settings.id;
         !self.peers.values().any(|p| is_unknown(p) || p.holds(id) || p.is_fit(id))
     }
+}
 
-    /// Returns whether every peer has either reported its claims or is known to be down.
-    pub(crate) fn knows_all_peer_claims(&self) -> bool {
-        !self.peers.values().any(is_unknown)
-    }
+/// Returns when a group that failed on this node may be retried, or `None` if it has not failed.
+///
+/// An outage is the worst outcome, so the long ban applies only while a peer runs the group.
+pub(crate) fn retry_at(cx: RuleContext<'_>, index: usize) -> Option<Moment> {
+    let group = &cx.groups[index];
+    let Some(unserved_since) = group.failures.failed.as_ref()?.unserved_since else {
+        return group.failures.barred_until(&group.settings.retries);
+    };
+    let id = group.settings.id;
+    // A peer whose newest message is not yet accepted may be running the group.
+    let may_take = |p: &Peer| is_unknown(p) || p.candidate.is_some() || p.is_fit(id);
+    let failed_too = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Failed);
+    let is_unable = |p: &Peer| p.claim(id).is_some_and(|c| c.fitness == Fitness::Unable);
+    let had_it_last = group.epochs.held >= group.epochs.known;
+    let others_first = if cx.peers.values().any(may_take) {
+        // Leave the group to the healthy peer. Retry here only if that peer does not start it in time.
+        unserved_since + RETRY_DELAY_MAX
+    } else if group.settings.replica.is_some_and(|copy| copy.reports) && cx.peers.values().any(is_unable) {
+        unserved_since + REPLICA_REPORTS_WITHIN
+    } else if had_it_last && cx.peers.values().any(failed_too) {
+        // The group failed here last, so the peer gets the next attempt.
+        group.failures.given_up_at().map_or(unserved_since, |at| at + TURN)
+    } else {
+        unserved_since
+    };
+    Some(group.failures.next_try().max(others_first))
+}
 
-    /// Explains the group's current state, for `status`.
-    pub(crate) fn explain_state(&self, index: usize) -> String {
-        let group = &self.groups[index];
-        let lacks =
-            group.missing_interface.clone().filter(|_| !group.claim_state().is_held()).or_else(|| group.awaits_lead());
-        let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
-        // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
-        let why = match &group.warm.alone {
-            Some(alone) if group.claim_state() == ClaimState::Running => {
-                format!("{why}; its warm services failed to start on this node without the service address: {alone}")
-            }
-            _ => why,
-        };
-        match self.retry_at(index).filter(|at| *at > self.clock.now && !group.claim_state().is_held()) {
-            Some(at) => {
-                format!("{why} (next attempt on this node in {} s)", ms(at.since(self.clock.now)).div_ceil(1000))
-            }
-            None => why,
+/// Returns whether every peer has either reported its claims or is known to be down.
+pub(super) fn knows_all_peer_claims(peers: &Peers) -> bool {
+    !peers.values().any(is_unknown)
+}
+
+/// Explains the group's current state, for `status`.
+pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
+    let group = &cx.groups[index];
+    let lacks =
+        group.missing_interface.clone().filter(|_| !group.claim_state().is_held()).or_else(|| group.awaits_lead());
+    let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
+    // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
+    let why = match &group.warm.alone {
+        Some(alone) if group.claim_state() == ClaimState::Running => {
+            format!("{why}; its warm services failed to start on this node without the service address: {alone}")
         }
+        _ => why,
+    };
+    match retry_at(cx, index).filter(|at| *at > cx.clock.now && !group.claim_state().is_held()) {
+        Some(at) => {
+            format!("{why} (next attempt on this node in {} s)", ms(at.since(cx.clock.now)).div_ceil(1000))
+        }
+        None => why,
     }
 }
 

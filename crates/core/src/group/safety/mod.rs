@@ -9,11 +9,11 @@ mod proof;
 
 pub(crate) use blocker::StartBlocker;
 
-use crate::cluster::Cluster;
-use crate::group::ManagedGroup;
-use crate::group::placement;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::reachability::{OutsideHostKind, ReachComparison};
-use crate::peer::{Peer, PeerPresence, PeerProtocol};
+use crate::group::{ManagedGroup, placement};
+use crate::peer::{self, Peer, PeerPresence, PeerProtocol};
+use crate::{legacy, quorum, replica};
 use std::time::Duration;
 use systole_types::api::input::RejectReason;
 use systole_types::api::network::{ArpProbeMode, ArpProbeProgress, ArpProbeResult};
@@ -100,7 +100,7 @@ struct SafetyCheck<'a> {
 impl<'a> SafetyCheck<'a> {
     fn of(cluster: &'a Cluster, index: usize, said: Option<Sequence>) -> SafetyCheck<'a> {
         let wire = cluster.arp_result(index);
-        let agreed = cluster.check_legacy_consent(index);
+        let agreed = legacy::check_legacy_consent(cluster, index);
         SafetyCheck { cluster, group: &cluster.groups[index], wire, agreed, said }
     }
 }
@@ -113,11 +113,11 @@ pub(crate) fn examine(cluster: &Cluster, index: usize) -> Result<SafeToTake, Sta
     let safe = examine_nodes(cluster, index)?;
     // Check the write grant and fencing last, so that neither is requested for a start that is blocked anyway.
     match (&safe.ground, cluster.groups[index].replica.is_some()) {
-        (_, true) => cluster.check_write_grant(index)?,
+        (_, true) => replica::check_write_grant(cluster, index)?,
         (StartEvidence::TwoNodeRule { silent, .. } | StartEvidence::PowerCut { dead: silent, .. }, _) => {
-            cluster.is_fenced(silent)?
+            peer::is_fenced(cluster, silent)?
         }
-        (StartEvidence::Unread { node, .. }, _) => cluster.is_fenced(node)?,
+        (StartEvidence::Unread { node, .. }, _) => peer::is_fenced(cluster, node)?,
         _ => {}
     }
     Ok(safe)
@@ -129,7 +129,7 @@ fn examine_nodes(cluster: &Cluster, index: usize) -> Result<SafeToTake, StartBlo
         return case.leased(ground, None);
     }
     let mut ground = StartEvidence::Free;
-    for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
+    for peer in cluster.peers.values().filter(|peer| !cluster.quorum.is_newcomer(cluster.context(), peer)) {
         ground = ground.max(case.examine(peer)?);
     }
     case.conclude(ground)
@@ -147,7 +147,7 @@ pub(crate) fn examine_leftover(cluster: &Cluster, index: usize, waited: bool) ->
     let case = SafetyCheck::of(cluster, index, cluster.groups[index].leftover().and_then(|leftover| leftover.said));
     let id = case.group.settings.id;
     let mut ground = StartEvidence::Free;
-    for peer in cluster.peers.values().filter(|peer| !cluster.is_newcomer(peer)) {
+    for peer in cluster.peers.values().filter(|peer| !cluster.quorum.is_newcomer(cluster.context(), peer)) {
         let unheard = || peer.name.clone();
         let found = match (peer.presence, case.wire) {
             (PeerPresence::NeverHeard, _) if !waited || peer.is_blocked(id) => {
@@ -179,15 +179,15 @@ impl SafetyCheck<'_> {
     fn conclude(&self, ground: StartEvidence) -> Result<SafeToTake, StartBlocker> {
         let cluster = self.cluster;
         let mut seconded = None;
-        for peer in cluster.peers.values().filter(|peer| cluster.gone_since(peer).is_some()) {
-            seconded = cluster.vote_on(peer)?;
+        for peer in cluster.peers.values().filter(|peer| cluster.quorum.gone_since(cluster.context(), peer).is_some()) {
+            seconded = cluster.quorum.vote_on(cluster.context(), peer)?;
         }
         self.leased(ground, seconded)
     }
 
     fn leased(&self, ground: StartEvidence, seconded: Option<String>) -> Result<SafeToTake, StartBlocker> {
         let safe = SafeToTake { group: self.group.settings.id, ground, confirmed_by: seconded };
-        if self.cluster.may_start() { Ok(safe) } else { Err(StartBlocker::AwaitingVote) }
+        if self.cluster.quorum.may_start(self.cluster.context()) { Ok(safe) } else { Err(StartBlocker::AwaitingVote) }
     }
 
     /// Allows a switchover between two of three nodes while the third is dead. That is safe because the third would
@@ -198,7 +198,9 @@ impl SafetyCheck<'_> {
         let silent = peers.clone().find(|peer| matches!(peer.presence, PeerPresence::Dead(_)))?;
         let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == QuorumRule::Majority)?;
         let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }));
-        ground.filter(|_| cluster.misses_too(giver, silent) && !silent.is_blocked(self.group.settings.id))
+        ground.filter(|_| {
+            quorum::misses_too(cluster.context(), giver, silent) && !silent.is_blocked(self.group.settings.id)
+        })
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
@@ -211,7 +213,7 @@ impl SafetyCheck<'_> {
         }
         match peer.presence {
             PeerPresence::NeverHeard => return Err(StartBlocker::NotYetHeard { node: name() }),
-            PeerPresence::Alive { .. } if cluster.isolated_since(peer).is_some() => {
+            PeerPresence::Alive { .. } if cluster.quorum.isolated_since(cluster.context(), peer).is_some() => {
                 return Ok(StartEvidence::Isolated { node: name() });
             }
             PeerPresence::Alive { .. } => return self.check_live_peer(peer),
@@ -222,10 +224,10 @@ impl SafetyCheck<'_> {
             return Err(StartBlocker::NotHeardSinceStall { of: name() });
         }
         let left = peer.presence == PeerPresence::Left;
-        let several = !cluster.judges_silence() && !cluster.is_declared_off(peer, self.group);
+        let several = !cluster.quorum.judges_silence(cluster.context()) && !peer.is_declared_off(self.group);
         // In a pair, trust only a recent shutdown notice: the peer may since have restarted unnoticed and taken the
         // group.
-        if left && (!cluster.settings.is_pair() || cluster.is_shutdown_recent(peer)) {
+        if left && (!cluster.settings.is_pair() || peer.is_shutdown_recent(cluster.context())) {
             return Ok(StartEvidence::Left { node: name() });
         }
         if several {
@@ -233,21 +235,29 @@ impl SafetyCheck<'_> {
         }
         // Silence proves nothing unless one of our links has been up for a full deadtime: the peer may have returned
         // while this node was cut off. A host probe that shows the peer to be down makes that wait unnecessary.
-        let tells = cluster.is_shown_down(peer);
+        let tells = peer.is_shown_down(&cluster.network);
         let long = if tells { Duration::ZERO } else { cluster.deadtime() };
         if !cluster.network.connected_since.is_some_and(|since| cluster.clock.due(since + long)) {
             return Err(StartBlocker::Isolated { silent: name() });
         }
-        if cluster.port_blocked_until(peer).is_some() && !self.group.is_ordered_here() {
+        if cluster.network.port_blocked_until(cluster.context(), peer).is_some() && !self.group.is_ordered_here() {
             return Err(StartBlocker::PortBlocked { silent: name() });
         }
         let whole = if peer.is_down() { cluster.deadtime() } else { Duration::ZERO };
-        let waits = peer.heard.silence.reaches(whole).max(cluster.network.awaited_since + cluster.max_heartbeat_gap());
+        let waits = peer
+            .heard
+            .silence
+            .reaches(whole)
+            .max(cluster.network.awaited_since + cluster.context().max_heartbeat_gap());
         if !tells && !cluster.clock.due(waits) {
             return Err(StartBlocker::JustReconnected { silent: name() });
         }
         let ground = self.check_arp_probe(peer)?;
-        Ok(if left && cluster.rejection(peer).is_none() { StartEvidence::Left { node: name() } } else { ground })
+        Ok(if left && peer.rejection(cluster.context()).is_none() {
+            StartEvidence::Left { node: name() }
+        } else {
+            ground
+        })
     }
 
     fn obeys_arp_probe(&self) -> bool {
@@ -258,11 +268,15 @@ impl SafetyCheck<'_> {
     /// addresses.
     fn check_arp_probe(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
         let silent = peer.name.clone();
-        let unread = self.cluster.rejection(peer);
+        let unread = peer.rejection(self.cluster.context());
         let wire = match self.wire {
             // A node without quorum sends no probe, so the missing vote is what it waits for.
-            ArpProbeProgress::Asking if self.cluster.lacks_quorum() => {
-                return Err(self.cluster.vote_refused().unwrap_or(StartBlocker::AwaitingArpProbe));
+            ArpProbeProgress::Asking if self.cluster.quorum.lacks_quorum(self.cluster.context()) => {
+                return Err(self
+                    .cluster
+                    .quorum
+                    .vote_refused(self.cluster.context())
+                    .unwrap_or(StartBlocker::AwaitingArpProbe));
             }
             ArpProbeProgress::Asking => return Err(StartBlocker::AwaitingArpProbe),
             ArpProbeProgress::Said(ArpProbeResult::Answered { address, by, serves }) if self.obeys_arp_probe() => {
@@ -275,7 +289,7 @@ impl SafetyCheck<'_> {
             ArpProbeProgress::Said(ArpProbeResult::Silent) => ArpEvidence::Silent,
             ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => ArpEvidence::Nothing,
         };
-        let down = self.cluster.is_shown_down(peer);
+        let down = peer.is_shown_down(&self.cluster.network);
         let cut = peer.links.carrier_loss.as_ref().filter(|_| down && peer.is_dead_by(TimeoutReason::Powerless));
         if cut.is_none() && !self.group.is_ordered_here() {
             self.check_maintenance_addresses(peer, wire)?;
@@ -299,9 +313,9 @@ impl SafetyCheck<'_> {
         let silent = || peer.name.clone();
         // If the peer followed the current maintenance record, that record's end applies instead of an earlier
         // record's.
-        let knew = cluster.has_no_stale_maintenance(peer);
+        let knew = cluster.maintenance.is_current_on(peer);
         let known = self.group.others.stays;
-        let stays = if knew { known.min(cluster.maintenance_until()) } else { known };
+        let stays = if knew { known.min(cluster.maintenance.until()) } else { known };
         // A peer that shut down cleanly has removed its addresses.
         let left = peer.presence == PeerPresence::Left;
         if left || stays == Moment::default() || cluster.clock.due(stays + cluster.deadtime()) {
@@ -348,7 +362,7 @@ impl SafetyCheck<'_> {
         }
         // Our first message since the last stall or isolation. A peer's claim is out of date unless it acknowledges
         // that message.
-        let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.rejoined());
+        let woke_at = cluster.clock.stalls.woke.map(|(_, first)| first).max(cluster.quorum.rejoined());
         let me = Some(&cluster.settings.me);
         // A peer that misses our heartbeats may have declared us dead and started the group itself.
         let hears_us = !peer.incarnation.lags;
@@ -358,7 +372,7 @@ impl SafetyCheck<'_> {
         {
             // The peer may have taken the group back during our stall, and the heartbeat that reported this may be
             // lost.
-            if woke_at.is_some_and(|at| !cluster.has_acknowledged(peer, at)) {
+            if woke_at.is_some_and(|at| !peer.has_acknowledged(cluster.context(), at)) {
                 return Err(StartBlocker::NotHeardSinceStall { of: name() });
             }
             let because = release_reason(peer, claim.fitness, self.group, cluster);
@@ -366,7 +380,7 @@ impl SafetyCheck<'_> {
         }
         // An acknowledgement from before a stall is not enough: the peer forgets our `Want` when it declares us dead.
         let said = self.said.map(|at| woke_at.map_or(at, |woke| at.max(woke)));
-        match hears_us && said.is_some_and(|at| cluster.has_acknowledged(peer, at)) {
+        match hears_us && said.is_some_and(|at| peer.has_acknowledged(cluster.context(), at)) {
             false => Err(StartBlocker::NotConfirmed { by: name() }),
             true if peer.lacks_group(id) => self.examine_other_names(peer),
             true => Ok(StartEvidence::Free),
@@ -395,21 +409,21 @@ impl SafetyCheck<'_> {
     }
 }
 
-impl Cluster {
+impl Peer {
     /// Returns why the peer's heartbeats are being rejected, if they are. Such a peer is presumed to be alive.
-    fn rejection(&self, peer: &Peer) -> Option<RejectReason> {
-        peer.ongoing_rejection(self.deadtime(), &self.clock)
+    fn rejection(&self, cx: RuleContext<'_>) -> Option<RejectReason> {
+        self.ongoing_rejection(cx.deadtime(), cx.clock)
     }
 
     /// Returns whether an operator has declared this silent peer powered off, with `takeover --now`.
-    pub(crate) fn is_declared_off(&self, peer: &Peer, group: &ManagedGroup) -> bool {
-        peer.is_gone() && peer.fencing.is_off() && group.is_ordered_here()
+    pub(super) fn is_declared_off(&self, group: &ManagedGroup) -> bool {
+        self.is_gone() && self.fencing.is_off() && group.is_ordered_here()
     }
 
     /// Returns whether the peer's shutdown notice is recent enough to be trusted without further evidence.
-    pub(crate) fn is_shutdown_recent(&self, peer: &Peer) -> bool {
-        let lately = peer.heard.last.is_some_and(|at| self.clock.now.since(at) < self.deadtime());
-        lately && self.rejection(peer).is_none()
+    pub(crate) fn is_shutdown_recent(&self, cx: RuleContext<'_>) -> bool {
+        let lately = self.heard.last.is_some_and(|at| cx.clock.now.since(at) < cx.deadtime());
+        lately && self.rejection(cx).is_none()
     }
 }
 

@@ -2,6 +2,8 @@
 
 mod reconcile;
 
+pub(crate) use reconcile::warm_status;
+
 use super::{GroupState, GroupStep, ManagedGroup};
 use systole_types::api::job::{JobKind, JobOutcome, WarmState};
 use systole_types::api::output::GroupChange;

@@ -1,9 +1,8 @@
 //! Decides when a standby starts and stops the warm services of a group.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::ManagedGroup;
-use systole_types::api::job::JobKind;
-use systole_types::api::job::WarmState;
+use systole_types::api::job::{JobKind, WarmState};
 use systole_types::message::beat::{ClaimState, Fitness};
 use systole_types::names::NodeName;
 use systole_types::status::WarmStatus;
@@ -14,7 +13,7 @@ impl Cluster {
         let group = &self.groups[index];
         // A blocked group must not keep a shutdown from stopping the warm services.
         let aside = group.is_free() || self.incarnation.is_leaving() && group.claim_state() == ClaimState::Blocked;
-        if !group.settings.warm || !aside || !self.incarnation.hands.up || self.is_maintained(group.settings.id) {
+        if !group.settings.warm || !aside || !self.incarnation.hands.up || self.maintenance.covers(group.settings.id) {
             return;
         }
         let listed = group.settings.rank(&self.settings.me).is_some();
@@ -40,22 +39,24 @@ impl Cluster {
         let failed_alone = group.warm.alone.is_some() && group.warm.state == WarmState::Cold;
         failed_alone && !self.incarnation.is_leaving() && (group.is_ordered_here() || !self.is_served_elsewhere(index))
     }
+}
 
+impl ManagedGroup {
     /// Returns whether the warm services are stopped, or have failed to stop.
-    pub(crate) fn is_cold(group: &ManagedGroup) -> bool {
-        !group.settings.warm || matches!(group.warm.state, WarmState::Cold | WarmState::Stuck)
+    pub(crate) fn is_cold(&self) -> bool {
+        !self.settings.warm || matches!(self.warm.state, WarmState::Cold | WarmState::Stuck)
     }
+}
 
-    /// Returns the state of the warm services on each node, for `status`.
-    pub(crate) fn warm_status(&self, index: usize) -> Option<WarmStatus> {
-        let group = self.groups.get(index).filter(|g| g.settings.warm)?;
-        let id = group.settings.id;
-        let ready = |name: &NodeName| {
-            let peer = self.peers.get(name).filter(|p| p.is_alive())?;
-            let claim = peer.claim(id)?;
-            Some((name.clone(), claim.state.runs() || claim.fitness == Fitness::Fit))
-        };
-        let others = group.settings.nodes.iter().filter_map(ready).collect();
-        Some(WarmStatus { here: group.warm.state, others })
-    }
+/// Returns the state of the warm services on each node, for `status`.
+pub(crate) fn warm_status(cx: RuleContext<'_>, index: usize) -> Option<WarmStatus> {
+    let group = cx.groups.get(index).filter(|g| g.settings.warm)?;
+    let id = group.settings.id;
+    let ready = |name: &NodeName| {
+        let peer = cx.peers.get(name).filter(|p| p.is_alive())?;
+        let claim = peer.claim(id)?;
+        Some((name.clone(), claim.state.runs() || claim.fitness == Fitness::Fit))
+    };
+    let others = group.settings.nodes.iter().filter_map(ready).collect();
+    Some(WarmStatus { here: group.warm.state, others })
 }

@@ -2,14 +2,13 @@
 
 pub(crate) mod refusals;
 
-use crate::cluster::Cluster;
-use crate::group::MoveOrder;
-use crate::group::placement;
-use crate::legacy::operator as heartbeat;
-use crate::node::LifecycleStage;
+use crate::cluster::{Cluster, borrow_context};
+use crate::group::{MoveOrder, placement};
+use crate::legacy;
 use crate::node::maintenance::commands as maintenance;
+use crate::node::maintenance::commands::refuses_to_move;
 use crate::node::requests::{MOVE_TIMEOUT, MoveDirection, PendingMove};
-use crate::node::{report, restart};
+use crate::node::{LifecycleStage, report, restart};
 use crate::peer::{Peer, PeerPresence};
 use crate::replica::GrantOverride;
 use systole_types::api::input::{ClusterRequest, ClusterResponse, GroupSelection, RequestId};
@@ -23,7 +22,7 @@ const PENDING_MAX: usize = 64;
 
 impl Cluster {
     pub(crate) fn on_request(&mut self, id: RequestId, ask: ClusterRequest) {
-        if let Some(refused) = self.refuses_to_move(&ask) {
+        if let Some(refused) = refuses_to_move(self, &ask) {
             return self.outbox.push(Output::Answer { id, answer: refused });
         }
         let answer = match ask {
@@ -67,7 +66,7 @@ impl Cluster {
         if matches!(answer, Some(ClusterResponse::Refused { .. })) {
             self.set_grant_override(None);
         } else {
-            self.override_quorum();
+            self.quorum.override_quorum(borrow_context!(self));
             self.assume_peers_fenced();
         }
         answer
@@ -196,8 +195,8 @@ fn order_away(cluster: &mut Cluster, id: RequestId, groups: &[usize], to: Option
         // never take over.
         let fit = |n: &&NodeName| {
             let peer = cluster.peers.get(*n).filter(|p| p.is_fit(group.settings.id));
-            let peer = peer.filter(|p| cluster.known_to_hear_us(p) != Some(false));
-            peer.is_some_and(|p| !cluster.is_peer_cut_off(p, group)) && !placement::nobody_may_take(cluster)
+            let peer = peer.filter(|p| p.known_to_hear_us(cluster) != Some(false));
+            peer.is_some_and(|p| !cluster.network.is_peer_cut_off(p, group)) && !placement::nobody_may_take(cluster)
         };
         let target = match &to {
             Some(to) => Some(to).filter(fit).cloned(),
@@ -243,7 +242,7 @@ fn give_to_legacy_peer(
     which: GroupSelection,
     groups: &[usize],
 ) -> Option<ClusterResponse> {
-    match heartbeat::give(cluster, which) {
+    match cluster.begin_legacy_move(MoveDirection::Away, which) {
         Ok(()) => wait_for(cluster, id, MoveDirection::Away, groups),
         Err(error) => Some(ClusterResponse::Refused { why: error.to_string() }),
     }
@@ -259,7 +258,7 @@ fn take_from_legacy_peer(
         return Some(refused);
     }
     groups.iter().for_each(|index| cluster.retry_for_operator(*index));
-    match heartbeat::take(cluster, which) {
+    match cluster.begin_legacy_move(MoveDirection::Here, which) {
         Ok(()) => wait_for(cluster, id, MoveDirection::Here, groups),
         Err(error) => Some(ClusterResponse::Refused { why: error.to_string() }),
     }
@@ -272,8 +271,8 @@ fn move_single_legacy_group(
     index: usize,
     go: impl FnOnce(&mut Cluster, GroupSelection) -> Option<ClusterResponse>,
 ) -> Option<ClusterResponse> {
-    let ours = cluster.is_ours(index);
-    let count = (0..cluster.groups.len()).filter(|i| cluster.is_ours(*i) == ours).count();
+    let ours = legacy::is_ours(cluster.context(), index);
+    let count = (0..cluster.groups.len()).filter(|i| legacy::is_ours(cluster.context(), *i) == ours).count();
     let (which, word) = if ours { (GroupSelection::Local, "local") } else { (GroupSelection::Foreign, "foreign") };
     if count > 1 {
         let why = format!(
@@ -291,12 +290,15 @@ fn refuse_unfit(cluster: &Cluster, groups: &[usize]) -> Option<ClusterResponse> 
     let me = &cluster.settings.me;
     let of = |index: &usize| &cluster.groups[*index];
     groups.iter().find_map(|index| {
-        let lost = || cluster.peers.values().any(|peer| cluster.is_local_node_cut_off(peer, of(index)));
+        let lost = || cluster.peers.values().any(|peer| cluster.network.is_local_node_cut_off(peer, of(index)));
         let why = match cluster.obstacle(*index) {
             Some(obstacle) => refusals::unfit(of(index), obstacle),
             None => {
-                let awaits = of(index).awaits_lead().or_else(|| cluster.why_replica_is_stale(*index));
-                let awaits = awaits.or_else(|| cluster.switchover_blocker(*index).map(refusals::replica_not_ready));
+                let awaits =
+                    of(index).awaits_lead().or_else(|| cluster.groups[*index].why_replica_is_stale(cluster.context()));
+                let awaits = awaits.or_else(|| {
+                    cluster.groups[*index].switchover_blocker(cluster.context()).map(refusals::replica_not_ready)
+                });
                 awaits.or_else(|| lost().then(|| refusals::nobody_answers(me)))?
             }
         };

@@ -24,18 +24,18 @@ pub(crate) fn why_not_there(cluster: &Cluster, index: usize) -> String {
             Some(peer) if peer.incarnation.beat.is_none() && peer.incarnation.protocol != PeerProtocol::Heartbeat => {
                 format!("{name} has not reported its state yet")
             }
-            Some(peer) if cluster.is_peer_cut_off(peer, group) => nobody_answers(name),
+            Some(peer) if cluster.network.is_peer_cut_off(peer, group) => nobody_answers(name),
             Some(peer) => match peer.claim(group.settings.id) {
                 Some(claim) if claim.state == ClaimState::Blocked => {
                     format!("{name}: the group failed to stop there earlier")
                 }
                 Some(claim)
                     if claim.fitness == Fitness::Unable
-                        && let Some(blocker) = cluster.peer_blocker(index) =>
+                        && let Some(blocker) = cluster.groups[index].peer_blocker(cluster.context()) =>
                 {
                     format!("{name}: {}", replica_not_ready(blocker))
                 }
-                Some(claim) if claim.fitness == Fitness::Fit && cluster.known_to_hear_us(peer) == Some(false) => {
+                Some(claim) if claim.fitness == Fitness::Fit && peer.known_to_hear_us(cluster) == Some(false) => {
                     format!("{name} does not receive the heartbeats of this node: check the firewall on {name}")
                 }
                 Some(claim) => format!("{name}: {}", unfit(group, claim.fitness)),

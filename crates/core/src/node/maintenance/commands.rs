@@ -4,7 +4,7 @@
 //! Switching off applies here immediately, and on the peers with the next heartbeat.
 
 use super::{LONGEST, MaintenanceState, NUMBER_MAX, NotifyingNode};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, RuleContext};
 use crate::group::{ManagedGroup, safety};
 use crate::node::commands;
 use crate::node::requests::PendingMaintenance;
@@ -65,7 +65,7 @@ pub(crate) fn begin(
     match prepare(cluster, keys, for_ms, &why) {
         Err(error) => Some(ClusterResponse::Refused { why: error.explain(cluster) }),
         Ok((groups, span)) => {
-            if let Some(why) = cluster.maintenance_blocker(&groups, &cluster.maintenance) {
+            if let Some(why) = maintenance_blocker(cluster, &groups, &cluster.maintenance) {
                 return Some(ClusterResponse::Refused { why });
             }
             let before = cluster.maintenance.clone();
@@ -108,7 +108,7 @@ fn prepare(
     // A new request must include all groups already under maintenance: an operator may be working on them.
     let forgets = |group: &ManagedGroup| {
         let id = group.settings.id;
-        cluster.is_maintained(id) && !groups.is_empty() && !groups.contains(&id)
+        cluster.maintenance.covers(id) && !groups.is_empty() && !groups.contains(&id)
     };
     if let Some(group) = cluster.groups.iter().find(|group| forgets(group)) {
         return Err(MaintenanceError::OmittedGroup { label: group.settings.label().to_owned() });
@@ -150,52 +150,6 @@ impl Cluster {
         self.apply_maintenance(MaintenanceRecord { number, left_ms, echo_ms, groups, why }, teller);
     }
 
-    /// Returns why maintenance cannot begin: a group is moving, or a peer would ignore it. Groups that the previous
-    /// maintenance `before` already covers are not checked.
-    fn maintenance_blocker(&self, groups: &[GroupId], before: &MaintenanceState) -> Option<String> {
-        if self.incarnation.is_leaving() {
-            return Some("this node is shutting down".into());
-        }
-        if !self.incarnation.hands.up {
-            return Some("the daemon is not ready to manage resources; try again in a moment".into());
-        }
-        if self.requests.restart.is_some() {
-            return Some("this node is being restarted; try again when it is back".into());
-        }
-        for peer in self.peers.values().filter(|peer| peer.is_alive()) {
-            let name = &peer.name;
-            if peer.incarnation.protocol == PeerProtocol::Heartbeat {
-                return Some(format!(
-                    "{name} runs legacy Heartbeat, which ignores maintenance and would take over; stop \
-                     Heartbeat on {name} first, or replace it with Systole"
-                ));
-            }
-            if peer.restart.is_some() {
-                return Some(format!("{name} is being restarted; try again when it is back"));
-            }
-        }
-        let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
-        let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
-        let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
-        // A `Want` claim whose start is blocked for good does not count as a move in progress.
-        let vain = |index| matches!(safety::examine(self, index), Err(doubt) if !doubt.is_transient());
-        for (index, group) in self.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
-            let id = group.settings.id;
-            let label = group.settings.label();
-            let waits = group.claim_state() == ClaimState::Want && vain(index);
-            let here = moves(group.claim_state()) && !waits || group.job.is_some();
-            if here || self.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
-                return Some(format!(
-                    "{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"
-                ));
-            }
-            if let Some(conflicting) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
-                return Some(format!("{label} also runs on {conflicting}; see `{ShowStatus}`, then try again"));
-            }
-        }
-        None
-    }
-
     /// Answers a maintenance request once all peers have confirmed. Restores the previous state on a timeout, or if a
     /// group begins to move.
     pub(crate) fn reconcile_maintenance_request(&mut self) {
@@ -209,7 +163,7 @@ impl Cluster {
         }
         let asked_ones = || self.peers.values().filter(|p| p.is_alive() || living.contains(&p.name));
         let missing = asked_ones()
-            .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.follows_our_maintenance(peer));
+            .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.maintenance.is_followed_by(peer));
         let late = || {
             let name = &missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?.name;
             Some(format!(
@@ -218,14 +172,14 @@ impl Cluster {
                 CONFIRMED_WITHIN.as_secs()
             ))
         };
-        if let Some(why) = self.maintenance_blocker(&self.maintenance.groups, &before).or_else(late) {
+        if let Some(why) = maintenance_blocker(self, &self.maintenance.groups, &before).or_else(late) {
             self.requests.maintenance = None;
             self.restore_maintenance(before);
             return self.outbox.push(Output::Answer { id, answer: ClusterResponse::Refused { why } });
         }
         if missing.is_none() && !self.clock.stalls.draining {
             self.requests.maintenance = None;
-            let answer = ClusterResponse::Done { said: self.maintenance_confirmation() };
+            let answer = ClusterResponse::Done { said: self.maintenance.confirmation(self.context()) };
             self.outbox.push(Output::Answer { id, answer });
             self.emit_maintenance_event(MaintenanceStep::Begun, false);
         }
@@ -237,13 +191,15 @@ impl Cluster {
         let groups = if before.is_on() { before.groups } else { self.maintenance.groups.clone() };
         self.publish_maintenance(left_ms, groups, before.why, NotifyingNode::Later);
     }
+}
 
+impl MaintenanceState {
     /// Builds the confirmation for the operator, which warns that failover is paused.
-    fn maintenance_confirmation(&self) -> String {
-        let indexes = self.maintenance.groups.iter().filter_map(|id| self.index_of(*id));
-        let labels: Vec<&str> = indexes.map(|index| self.groups[index].settings.label()).collect();
+    fn confirmation(&self, cx: RuleContext<'_>) -> String {
+        let indexes = self.groups.iter().filter_map(|id| cx.index_of(*id));
+        let labels: Vec<&str> = indexes.map(|index| cx.groups[index].settings.label()).collect();
         let what = if labels.is_empty() { "all groups".to_owned() } else { labels.join(", ") };
-        let gone: Vec<&str> = self.peers.values().filter(|p| !p.is_alive()).map(|p| p.name.as_str()).collect();
+        let gone: Vec<&str> = cx.peers.values().filter(|p| !p.is_alive()).map(|p| p.name.as_str()).collect();
         let unheard = match gone.as_slice() {
             [] => String::new(),
             names => format!(" (not confirmed by {}: unreachable)", names.join(", ")),
@@ -251,32 +207,77 @@ impl Cluster {
         format!(
             "restarts and failover of {what} are paused for {}{unheard}: a node that fails in that time is NOT \
              taken over; to end maintenance early, run: {EndMaintenance}",
-            format_duration(self.maintenance.until.since(self.clock.now))
+            format_duration(self.until.since(cx.clock.now))
         )
     }
+}
 
-    /// Returns a refusal if the request would move a group that is under maintenance.
-    pub(crate) fn refuses_to_move(&self, ask: &ClusterRequest) -> Option<ClusterResponse> {
-        let which = match ask {
-            ClusterRequest::Standby { which } | ClusterRequest::Takeover { which } => {
-                commands::matching(self, *which, |_, _| true)
-            }
-            ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => {
-                commands::matching(self, systole_types::GroupSelection::All, |_, _| true)
-            }
-            ClusterRequest::Move { group, .. } => {
-                (0..self.groups.len()).filter(|index| self.groups[*index].settings.key == *group).collect()
-            }
-            _ => return None,
-        };
-        let group = which.into_iter().map(|index| &self.groups[index]).find(|g| self.is_maintained(g.settings.id))?;
-        let left = format_duration(self.maintenance.until.since(self.clock.now));
-        let why = format!(
-            "maintenance is on for another {left}, so {} cannot be moved; to end it, run: {EndMaintenance}",
-            group.settings.label()
-        );
-        Some(ClusterResponse::Refused { why })
+/// Returns why maintenance cannot begin: a group is moving, or a peer would ignore it. Groups that the previous
+/// maintenance `before` already covers are not checked.
+fn maintenance_blocker(cluster: &Cluster, groups: &[GroupId], before: &MaintenanceState) -> Option<String> {
+    if cluster.incarnation.is_leaving() {
+        return Some("this node is shutting down".into());
     }
+    if !cluster.incarnation.hands.up {
+        return Some("the daemon is not ready to manage resources; try again in a moment".into());
+    }
+    if cluster.requests.restart.is_some() {
+        return Some("this node is being restarted; try again when it is back".into());
+    }
+    for peer in cluster.peers.values().filter(|peer| peer.is_alive()) {
+        let name = &peer.name;
+        if peer.incarnation.protocol == PeerProtocol::Heartbeat {
+            return Some(format!(
+                "{name} runs legacy Heartbeat, which ignores maintenance and would take over; stop \
+                 Heartbeat on {name} first, or replace it with Systole"
+            ));
+        }
+        if peer.restart.is_some() {
+            return Some(format!("{name} is being restarted; try again when it is back"));
+        }
+    }
+    let moves = |state| matches!(state, ClaimState::Want | ClaimState::Starting | ClaimState::Stopping);
+    let named = |group: &ManagedGroup| groups.is_empty() || groups.contains(&group.settings.id);
+    let concerned = |group: &&ManagedGroup| named(group) && !before.covers(group.settings.id);
+    // A `Want` claim whose start is blocked for good does not count as a move in progress.
+    let vain = |index| matches!(safety::examine(cluster, index), Err(doubt) if !doubt.is_transient());
+    for (index, group) in cluster.groups.iter().enumerate().filter(|(_, group)| concerned(group)) {
+        let id = group.settings.id;
+        let label = group.settings.label();
+        let waits = group.claim_state() == ClaimState::Want && vain(index);
+        let here = moves(group.claim_state()) && !waits || group.job.is_some();
+        if here || cluster.peers.values().any(|peer| peer.claim(id).is_some_and(|claim| moves(claim.state))) {
+            return Some(format!("{label} is being started, stopped or checked; see `{ShowStatus}`, then try again"));
+        }
+        if let Some(conflicting) = group.hold().and_then(|hold| hold.conflicting_peer.as_ref()) {
+            return Some(format!("{label} also runs on {conflicting}; see `{ShowStatus}`, then try again"));
+        }
+    }
+    None
+}
+
+/// Returns a refusal if the request would move a group that is under maintenance.
+pub(crate) fn refuses_to_move(cluster: &Cluster, ask: &ClusterRequest) -> Option<ClusterResponse> {
+    let which = match ask {
+        ClusterRequest::Standby { which } | ClusterRequest::Takeover { which } => {
+            commands::matching(cluster, *which, |_, _| true)
+        }
+        ClusterRequest::TakeoverNow | ClusterRequest::AcceptLoss => {
+            commands::matching(cluster, systole_types::GroupSelection::All, |_, _| true)
+        }
+        ClusterRequest::Move { group, .. } => {
+            (0..cluster.groups.len()).filter(|index| cluster.groups[*index].settings.key == *group).collect()
+        }
+        _ => return None,
+    };
+    let group =
+        which.into_iter().map(|index| &cluster.groups[index]).find(|g| cluster.maintenance.covers(g.settings.id))?;
+    let left = format_duration(cluster.maintenance.until.since(cluster.clock.now));
+    let why = format!(
+        "maintenance is on for another {left}, so {} cannot be moved; to end it, run: {EndMaintenance}",
+        group.settings.label()
+    );
+    Some(ClusterResponse::Refused { why })
 }
 
 /// Formats a duration with its two largest units.

@@ -1,12 +1,13 @@
 //! The lifecycle of a maintenance: applying a record, sharing it with the peers, and inspecting the groups at its end.
 
 use super::{DRIFT, LONGEST, MaintenanceStage, MaintenanceState, NUMBER_MAX, NotifyingNode, SOON};
-use crate::cluster::Cluster;
+use crate::clock::CoreClock;
+use crate::cluster::{Cluster, OutputQueue, RuleContext};
 use crate::group::GroupStep;
 use crate::node::restart::lifetime_s;
 use crate::node::sending::SHUTDOWN_NOTICES;
 use crate::node::{LifecycleStage, progress};
-use crate::peer::Peer;
+use crate::peer::{Peer, Peers};
 use std::time::Duration;
 use systole_types::api::job::JobKind;
 use systole_types::api::output::{Event, MaintenanceStep, Output};
@@ -17,24 +18,6 @@ use systole_types::status::MaintenanceStatus;
 use systole_types::time::{Moment, ms};
 
 impl Cluster {
-    /// Returns whether the group is under maintenance.
-    pub(crate) fn is_maintained(&self, group: GroupId) -> bool {
-        self.maintenance.covers(group)
-    }
-
-    /// Returns the maintenance record for our heartbeat, or `None` once neither it nor an earlier one can be in force
-    /// anywhere.
-    pub(crate) fn maintenance_record(&self) -> Option<MaintenanceRecord> {
-        (self.maintenance.echo > self.clock.now).then(|| self.maintenance.to_record(self.clock.now))
-    }
-
-    /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
-    pub(crate) fn maintenance_keeps_addresses(&self, group: GroupId) -> bool {
-        let MaintenanceState { since, until, .. } = self.maintenance;
-        let early = until.since(since) / 50 + EXPIRED_WITHIN + DRIFT;
-        self.is_maintained(group) && self.clock.now + early < until
-    }
-
     /// Returns the remaining time of the maintenance, or zero if it is off.
     pub fn maintenance_left(&self) -> Duration {
         if self.maintenance.is_on() { self.maintenance.until.since(self.clock.now) } else { Duration::ZERO }
@@ -43,7 +26,7 @@ impl Cluster {
     /// Returns the groups whose addresses stay up during maintenance even if this process dies, with a start time and a
     /// lifetime in seconds. The lifetime ends before a peer may take over.
     pub fn maintenance_addresses(&self) -> Option<(Vec<GroupId>, Moment, u32)> {
-        let groups: Vec<GroupId> = self.entitled().filter(|group| self.is_maintained(*group)).collect();
+        let groups: Vec<GroupId> = self.entitled().filter(|group| self.maintenance.covers(*group)).collect();
         let left = self.maintenance.until.since(self.clock.now);
         (!groups.is_empty()).then(|| (groups, self.clock.now, lifetime_s(left)))
     }
@@ -110,7 +93,7 @@ impl Cluster {
     /// Ends maintenance when its time is up, or when a legacy peer appears, which would ignore it.
     pub(crate) fn reconcile_maintenance(&mut self) {
         if !self.maintenance.is_on() {
-            return self.forget_maintenance();
+            return self.maintenance.forget_if_confirmed(&self.clock, &self.peers, &mut self.outbox);
         }
         let until = self.maintenance.until;
         if self.peers.values().any(Peer::is_legacy) {
@@ -121,23 +104,11 @@ impl Cluster {
             // Persist the end. The stored deadline uses the wall clock; if that went back, the next start would resume
             // the maintenance.
             self.outbox.push(Output::PersistMaintenance { pause: self.maintenance.to_record(self.clock.now) });
-            self.emit_maintenance_event(MaintenanceStep::Ended, !self.is_first_of_living());
+            self.emit_maintenance_event(MaintenanceStep::Ended, !is_first_of_living(self.context()));
             self.inspect_after_maintenance(&before);
         } else if self.maintenance.stage == MaintenanceStage::On && self.clock.due(until - SOON) {
             self.maintenance.stage = MaintenanceStage::EndsSoon;
-            self.emit_maintenance_event(MaintenanceStep::EndsSoon, !self.is_first_of_living());
-        }
-    }
-
-    /// Clears the persisted record once every peer has confirmed that maintenance is over.
-    fn forget_maintenance(&mut self) {
-        let knows =
-            |peer: &Peer| peer.is_alive() && peer.incarnation.proof.given && self.has_no_stale_maintenance(peer);
-        let echoes = self.maintenance.echo > self.clock.now && !self.maintenance.known;
-        if echoes && self.peers.values().all(knows) {
-            self.maintenance.known = true;
-            let pause = MaintenanceRecord { echo_ms: 0, ..self.maintenance.to_record(self.clock.now) };
-            self.outbox.push(Output::PersistMaintenance { pause });
+            self.emit_maintenance_event(MaintenanceStep::EndsSoon, !is_first_of_living(self.context()));
         }
     }
 
@@ -173,54 +144,80 @@ impl Cluster {
         self.incarnation.stage = LifecycleStage::Ended;
     }
 
-    /// Returns whether this node has the lowest name among the live nodes. Only that node sends the notification.
-    fn is_first_of_living(&self) -> bool {
-        self.peers.values().filter(|peer| peer.is_alive()).all(|peer| self.settings.me < peer.name)
-    }
-
     pub(super) fn emit_maintenance_event(&mut self, step: MaintenanceStep, elsewhere: bool) {
         let left_ms = ms(self.maintenance.until.since(self.clock.now));
-        let groups = self.maintained_keys();
+        let groups = self.maintenance.group_keys(self.context());
         let why = self.maintenance.why.clone();
         self.emit(Event::Maintenance { step, left_ms, groups, why, elsewhere });
     }
+}
+
+impl MaintenanceState {
+    /// Returns the maintenance record for our heartbeat, or `None` once neither it nor an earlier one can be in force
+    /// anywhere.
+    pub(crate) fn announcement(&self, clock: &CoreClock) -> Option<MaintenanceRecord> {
+        (self.echo > clock.now).then(|| self.to_record(clock.now))
+    }
+
+    /// Returns whether maintenance keeps the group's addresses up without renewal. They expire shortly before it ends.
+    pub(crate) fn keeps_addresses(&self, clock: &CoreClock, group: GroupId) -> bool {
+        let MaintenanceState { since, until, .. } = *self;
+        let early = until.since(since) / 50 + EXPIRED_WITHIN + DRIFT;
+        self.covers(group) && clock.now + early < until
+    }
+
+    /// Clears the persisted record once every peer has confirmed that maintenance is over.
+    fn forget_if_confirmed(&mut self, clock: &CoreClock, peers: &Peers, outbox: &mut OutputQueue) {
+        let knows = |peer: &Peer| peer.is_alive() && peer.incarnation.proof.given && self.is_current_on(peer);
+        let echoes = self.echo > clock.now && !self.known;
+        if echoes && peers.values().all(knows) {
+            self.known = true;
+            let pause = MaintenanceRecord { echo_ms: 0, ..self.to_record(clock.now) };
+            outbox.push(Output::PersistMaintenance { pause });
+        }
+    }
 
     /// Returns the keys of the groups under maintenance. Empty means all groups.
-    pub(super) fn maintained_keys(&self) -> Vec<String> {
-        let named = |id: &GroupId| Some(self.groups[self.index_of(*id)?].settings.key.clone());
-        self.maintenance.groups.iter().filter_map(named).collect()
+    fn group_keys(&self, cx: RuleContext<'_>) -> Vec<String> {
+        let named = |id: &GroupId| Some(cx.groups[cx.index_of(*id)?].settings.key.clone());
+        self.groups.iter().filter_map(named).collect()
     }
 
     /// Returns the state of the maintenance for `status`, or `None` if it is off.
-    pub(crate) fn maintenance_status(&self) -> Option<MaintenanceStatus> {
-        let maintenance = Some(&self.maintenance).filter(|maintenance| maintenance.is_on())?;
-        let heeds = |peer: &Peer| peer.incarnation.proof.given && self.follows_our_maintenance(peer);
-        let unaware = self.peers.values().filter(|peer| peer.is_alive() && !heeds(peer));
+    pub(crate) fn status(&self, cx: RuleContext<'_>) -> Option<MaintenanceStatus> {
+        let maintenance = Some(self).filter(|maintenance| maintenance.is_on())?;
+        let heeds = |peer: &Peer| peer.incarnation.proof.given && self.is_followed_by(peer);
+        let unaware = cx.peers.values().filter(|peer| peer.is_alive() && !heeds(peer));
         Some(MaintenanceStatus {
-            left_ms: ms(maintenance.until.since(self.clock.now)),
-            groups: self.maintained_keys(),
+            left_ms: ms(maintenance.until.since(cx.clock.now)),
+            groups: self.group_keys(cx),
             why: maintenance.why.clone(),
             unaware: unaware.map(|peer| peer.name.clone()).collect(),
         })
     }
 
-    pub(crate) fn maintenance_until(&self) -> Moment {
-        self.maintenance.until
+    pub(crate) fn until(&self) -> Moment {
+        self.until
     }
 
     /// Returns whether the peer cannot be keeping addresses under an earlier maintenance record.
     ///
     /// That holds if it follows the current record, or has since sent a heartbeat without maintenance, as older
     /// versions and legacy peers do.
-    pub(crate) fn has_no_stale_maintenance(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_current_on(&self, peer: &Peer) -> bool {
         let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
-        let spoke_since = peer.heard.last > Some(self.maintenance.since);
-        self.follows_our_maintenance(peer) || spoke_since && said.is_none_or(|pause| pause.left_ms == 0)
+        let spoke_since = peer.heard.last > Some(self.since);
+        self.is_followed_by(peer) || spoke_since && said.is_none_or(|pause| pause.left_ms == 0)
     }
 
     /// Returns whether the peer's last heartbeat repeats our maintenance record. A legacy peer's never does.
-    pub(crate) fn follows_our_maintenance(&self, peer: &Peer) -> bool {
+    pub(crate) fn is_followed_by(&self, peer: &Peer) -> bool {
         let said = peer.incarnation.beat.as_ref().and_then(|beat| beat.maintenance.as_ref());
-        said.is_some_and(|pause| pause.number == self.maintenance.number)
+        said.is_some_and(|pause| pause.number == self.number)
     }
+}
+
+/// Returns whether this node has the lowest name among the live nodes. Only that node sends the notification.
+fn is_first_of_living(cx: RuleContext<'_>) -> bool {
+    cx.peers.values().filter(|peer| peer.is_alive()).all(|peer| cx.settings.me < peer.name)
 }

@@ -1,7 +1,7 @@
 //! Maintenance pauses restarts, failover and failback of groups on all nodes (decision 30).
 //!
 //! This module holds the state. Rules query it through
-//! [`Cluster::is_maintained`](crate::cluster::Cluster::is_maintained).
+//! [`MaintenanceState::covers`].
 
 pub(crate) mod commands;
 mod lifecycle;

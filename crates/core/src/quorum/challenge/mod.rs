@@ -5,8 +5,9 @@
 
 pub(super) mod state;
 
-use crate::cluster::Cluster;
+use crate::cluster::{OutputQueue, RuleContext};
 use crate::peer::Peer;
+use crate::quorum::QuorumState;
 use std::time::Duration;
 use systole_types::api::network::{ChallengeResult, ChallengeStep, NetworkRequest, StoreFault};
 use systole_types::api::output::Output;
@@ -16,52 +17,44 @@ use systole_types::vote::{ChallengeResponse, StoreChallenge, ThirdVoter};
 /// The minimum time for which a passed challenge stays valid after the next one is due.
 const GRACE: Duration = Duration::from_secs(2);
 
-impl Cluster {
-    /// The polling interval and the challenge interval. `None` unless the witness is a store.
-    fn challenge_periods(&self) -> Option<(Duration, Duration)> {
-        match self.third_voter().filter(|_| self.is_extended())? {
-            ThirdVoter::Store { look_every, challenge_every, .. } => Some((*look_every, *challenge_every)),
-            ThirdVoter::Node | ThirdVoter::Daemon(_) => None,
-        }
-    }
-
+impl QuorumState {
     /// The challenge and the response for the next heartbeat.
-    pub(super) fn challenge_fields(&self) -> (Option<StoreChallenge>, Option<ChallengeResponse>) {
-        let challenges = &self.quorum.challenges;
-        let understood = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
+    pub(super) fn challenge_fields(&self, cx: RuleContext<'_>) -> (Option<StoreChallenge>, Option<ChallengeResponse>) {
+        let challenges = &self.challenges;
+        let understood = cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx));
         if understood { (challenges.posted.map(|(challenge, _)| challenge), challenges.response) } else { (None, None) }
     }
 
     /// Takes the peer's result for the newest challenge of this node.
-    pub(super) fn read_response(&mut self) {
-        let response = self.partner().and_then(|peer| self.vote_of(peer)?.response);
-        let challenges = &mut self.quorum.challenges;
+    pub(super) fn read_response(&mut self, cx: RuleContext<'_>) {
+        let response = cx.partner().and_then(|peer| peer.vote(cx.settings)?.response);
+        let challenges = &mut self.challenges;
         let (Some(response), Some((challenge, open @ true))) = (response, &mut challenges.posted) else { return };
         if response.value == challenge.value {
             *open = false;
-            if response.passed { challenges.pass(self.clock.now) } else { challenges.fail(StoreFault::NotShared) }
+            if response.passed { challenges.pass(cx.clock.now) } else { challenges.fail(StoreFault::NotShared) }
         }
     }
 
     /// Starts the step that is due. Requests are served one at a time, so none is started that could delay a failover.
-    pub(super) fn request_challenge(&mut self) {
-        let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(peer);
-        let Some(peer) = self.partner().filter(is_well).filter(|_| self.quorum.witness.trouble.is_none()) else {
+    pub(super) fn request_challenge(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
+        let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(cx, peer);
+        let Some(peer) = cx.partner().filter(is_well).filter(|_| self.witness.trouble.is_none()) else {
             return;
         };
-        if let Some(step) = self.due_challenge(peer) {
-            self.quorum.challenges.asked = Some((step, self.clock.now));
-            self.outbox.push(Output::Question(NetworkRequest::Challenge { step }));
+        if let Some(step) = self.due_challenge(cx, peer) {
+            self.challenges.asked = Some((step, cx.clock.now));
+            outbox.push(Output::Question(NetworkRequest::Challenge { step }));
         }
     }
 
-    fn due_challenge(&self, peer: &Peer) -> Option<ChallengeStep> {
-        let (look_every, challenge_every) = self.challenge_periods()?;
-        let challenges = &self.quorum.challenges;
-        let is_due = |since: Option<Moment>, pause| since.is_none_or(|since| self.clock.due(since + pause));
+    fn due_challenge(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<ChallengeStep> {
+        let (look_every, challenge_every) = challenge_periods(cx)?;
+        let challenges = &self.challenges;
+        let is_due = |since: Option<Moment>, pause| since.is_none_or(|since| cx.clock.due(since + pause));
         let is_new =
             |theirs: &StoreChallenge| challenges.response.is_none_or(|response| response.value != theirs.value);
-        let theirs = self.vote_of(peer).and_then(|word| word.challenge).filter(is_new);
+        let theirs = peer.vote(cx.settings).and_then(|word| word.challenge).filter(is_new);
         if let Some(theirs) = theirs.filter(|_| is_due(challenges.unverified_at, self.retry_pause(look_every))) {
             return Some(ChallengeStep::Verify(theirs));
         }
@@ -73,13 +66,13 @@ impl Cluster {
         is_due(challenges.posted_at, pause).then_some(ChallengeStep::Post)
     }
 
-    pub(crate) fn on_challenge_result(&mut self, result: ChallengeResult) {
-        let Some((step, asked_at)) = self.quorum.challenges.asked.take() else { return };
-        let now = self.clock.now;
-        let slow = self.slowness(asked_at);
+    pub(crate) fn on_challenge_result(&mut self, cx: RuleContext<'_>, result: ChallengeResult) {
+        let Some((step, asked_at)) = self.challenges.asked.take() else { return };
+        let now = cx.clock.now;
+        let slow = self.slowness(cx, asked_at);
         // A peer of an earlier version gives no response, so reading the value back is all that can be checked.
-        let is_answered = self.partner().is_none_or(|peer| self.is_extended_peer(peer));
-        let challenges = &mut self.quorum.challenges;
+        let is_answered = cx.partner().is_none_or(|peer| peer.shares_extended_votes(cx));
+        let challenges = &mut self.challenges;
         let ChallengeStep::Verify(theirs) = step else {
             challenges.posted_at = Some(asked_at);
             challenges.error = slow;
@@ -94,7 +87,7 @@ impl Cluster {
                 ChallengeResult::Error(why) => challenges.error = Some(why),
                 ChallengeResult::Verified | ChallengeResult::Superseded => {}
             }
-            let contact = &mut self.quorum.witness;
+            let contact = &mut self.witness;
             contact.failures = if challenges.error.is_some() { contact.failures.saturating_add(1) } else { 0 };
             return;
         };
@@ -113,12 +106,20 @@ impl Cluster {
     }
 
     /// Has the store passed the challenge recently, in every direction that the peer allows? True for any other kind of witness.
-    pub(super) fn is_store_verified(&self) -> bool {
-        let Some((_, every)) = self.challenge_periods() else { return true };
-        let challenges = &self.quorum.challenges;
-        let lifetime = every + self.deadtime().max(GRACE);
-        let is_fresh = |passed: Option<Moment>| passed.is_some_and(|at| self.clock.now.since(at) <= lifetime);
-        let both_ways = self.partner().is_some_and(|peer| self.is_extended_peer(peer));
+    pub(super) fn is_store_verified(&self, cx: RuleContext<'_>) -> bool {
+        let Some((_, every)) = challenge_periods(cx) else { return true };
+        let challenges = &self.challenges;
+        let lifetime = every + cx.deadtime().max(GRACE);
+        let is_fresh = |passed: Option<Moment>| passed.is_some_and(|at| cx.clock.now.since(at) <= lifetime);
+        let both_ways = cx.partner().is_some_and(|peer| peer.shares_extended_votes(cx));
         is_fresh(challenges.own_passed) && (!both_ways || is_fresh(challenges.peer_passed))
+    }
+}
+
+/// The polling interval and the challenge interval. `None` unless the witness is a store.
+fn challenge_periods(cx: RuleContext<'_>) -> Option<(Duration, Duration)> {
+    match cx.third_voter().filter(|_| cx.uses_extended_votes())? {
+        ThirdVoter::Store { look_every, challenge_every, .. } => Some((*look_every, *challenge_every)),
+        ThirdVoter::Node | ThirdVoter::Daemon(_) => None,
     }
 }

@@ -77,7 +77,7 @@ fn replayed_acks_of_a_reused_generation_allow_no_start() {
             again.pass(millis(100));
         }
         assert!(!starts(&again) && !again.core.peers[&name("a")].incarnation.proof.given, "{chance}");
-        assert_ne!(again.core.hears_us(&again.core.peers[&name("a")]), Some(true), "{chance}");
+        assert_ne!(again.core.peers[&name("a")].hears_us(&again.core), Some(true), "{chance}");
         // Fresh acknowledgements are still accepted.
         for number in 30..40 {
             again.receive(answer(&again, number));
@@ -154,5 +154,5 @@ fn epoch_of_a_candidate_incarnation_is_recorded() {
         a.candidate.is_none() && a.incarnation.generation == Some(Generation(b.generation)),
         "the known life goes on"
     );
-    assert_eq!(b.core.highest_epoch(GroupId::of_key(KEY)), 5);
+    assert_eq!(crate::group::highest_epoch(b.core.context(), GroupId::of_key(KEY)), 5);
 }

@@ -1,0 +1,88 @@
+//! Passes inputs to the quorum, and applies its decisions to groups and peers.
+
+use crate::cluster::{Cluster, borrow_context};
+use crate::group::{Interruption, StopReason};
+use crate::peer::Peer;
+use crate::quorum::{Lease, LeaseAction};
+use systole_types::message::{Message, MessageBody};
+use systole_types::time::Moment;
+use systole_types::vote::QuorumRule;
+
+impl Cluster {
+    /// The quorum rule that this node follows.
+    pub fn rule(&self) -> QuorumRule {
+        self.quorum.rule(&self.settings)
+    }
+
+    /// The start of the kernel's lifetime for the service addresses, after a heartbeat sent at `sent_at`.
+    pub fn lifetime_from(&self, sent_at: Moment) -> Moment {
+        match self.quorum.lease(&self.settings) {
+            Lease::NotNeeded => sent_at,
+            Lease::Missing => Moment::default(),
+            Lease::Since(start) => sent_at.min(start + self.settings.timing.lifetime_lag()),
+        }
+    }
+
+    /// Handles a reply of the witness daemon, which carries an acknowledgement, write grants and a vote.
+    pub(crate) fn on_witness_message(&mut self, message: &Message) {
+        let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
+        if let Some(ack) = beat.acks.iter().find(|ack| ack.node == self.settings.me) {
+            self.raise_generation_past(ack);
+        }
+        let identity = beat.vote.and_then(|vote| vote.store).map(|head| head.identity);
+        // A granted term is never revoked, so accept it from a reply of any age.
+        for grant in &beat.copies {
+            self.on_witness_term(grant.replica, identity.map(|identity| (identity, grant.term)));
+        }
+        self.quorum.on_witness_reply(borrow_context!(self), beat, identity);
+    }
+
+    pub(super) fn reconcile_quorum(&mut self) {
+        if self.settings.third.is_none() {
+            return;
+        }
+        self.quorum.process_votes(borrow_context!(self), &mut self.outbox);
+        self.enforce_lease();
+        self.quorum.reconcile_isolation(borrow_context!(self), &self.sender);
+        self.track_isolated_peers();
+    }
+
+    fn enforce_lease(&mut self) {
+        let Some(check) = self.quorum.check_lease(borrow_context!(self)) else { return };
+        for index in 0..self.groups.len() {
+            let group = &self.groups[index];
+            let is_held_by_peer = || self.peers.values().any(|peer| peer.holds(group.settings.id));
+            match self.quorum.lease_action(self.context(), group, check) {
+                Some(LeaseAction::GiveUp) => self.give_up(index, &StopReason::NoQuorum),
+                Some(LeaseAction::RestoreAddresses) if group.can_suspend(self.context()) && is_held_by_peer() => {
+                    self.suspend_briefly(index, Interruption::NoQuorum);
+                }
+                Some(LeaseAction::RestoreAddresses) | None => {}
+            }
+        }
+        if self.quorum.update_withheld(borrow_context!(self), check, &mut self.outbox) {
+            self.send_withheld();
+        }
+    }
+
+    fn track_isolated_peers(&mut self) {
+        let is_isolated = |peer: &Peer| peer.announces_isolation(self.context());
+        if self.peers.values().all(|peer| peer.isolated_since.is_some() == is_isolated(peer)) {
+            return;
+        }
+        let isolated: Vec<bool> = self.peers.values().map(is_isolated).collect();
+        for (peer, isolated) in self.peers.values_mut().zip(isolated) {
+            peer.isolated_since = isolated.then_some(peer.isolated_since.unwrap_or(self.clock.now));
+        }
+    }
+
+    /// Gives up a group whose addresses are withdrawn. Call this before restarting its services, which would add the
+    /// addresses again.
+    pub(crate) fn give_up_if_withheld(&mut self, index: usize) {
+        if let Some(suspension) = self.groups[index].hold().and_then(|hold| hold.suspension) {
+            self.give_up(index, &suspension.cause.reason_to_stop());
+        } else if self.quorum.withholds(self.groups[index].settings.id) {
+            self.give_up(index, &StopReason::NoQuorum);
+        }
+    }
+}
