@@ -1,6 +1,10 @@
 //! The hands process: runs the resources, writes the logs and serves the control socket, at normal priority.
 //!
-//! This file contains start-up and shutdown. See `executor` for resources and `inbox` for input.
+//! The real-time heart process makes the decisions and starts this process for all work that may block. They exchange
+//! JSON lines over a socket, called the bridge. This file contains start-up and shutdown. `inbox` dispatches all input,
+//! and `outbox` writes to the bridge. `control` serves the command line. `events`, `log`, `notify` and `hooks` report
+//! what happens. `checks` and `readiness` detect problems, which `findings` collects. `persist` writes the state files.
+//! The resource drivers are in `systole_drivers`.
 #![forbid(unsafe_code)]
 
 // Print macros that survive a closed pipe. Tests keep the standard ones, whose output the harness captures.
@@ -216,7 +220,9 @@ async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W) ->
             // Send the address placements before `Ready`, or the core could start a group that has no interface yet.
             inbox.drain_reports();
             inbox.silences.all().into_iter().for_each(|known| inbox.send_to_heart(ToHeart::Input(known)));
-            pause.into_iter().for_each(|pause| inbox.send_to_heart(ToHeart::Input(Input::MaintenanceLoaded { pause })));
+            if let Some(pause) = pause {
+                inbox.send_to_heart(ToHeart::Input(Input::MaintenanceLoaded { pause }));
+            }
             inbox.send_to_heart(ToHeart::Ready { found });
         }
         Err(ended) => return ended,
@@ -236,7 +242,7 @@ async fn inspect_and_serve<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W) ->
 /// Stops all resources after a crash of the heart process, which no longer renews this node's claims.
 async fn release<W: GroupExecutor>(inbox: &mut Inbox, work: &mut W, begin: &StartupMessage) {
     let died = tokio::time::Instant::now();
-    // Heartbeat's line, which people search for.
+    // Heartbeat logs this exact line, and administrators search for it.
     inbox.log.line(LogLevel::Crit, "Emergency Shutdown: Master Control process died.");
     inbox.log.line(LogLevel::Crit, "The heart process exited unexpectedly; stopping all resources on this node.");
     // Nothing can interrupt this: the bridge is closed and signals are only logged.

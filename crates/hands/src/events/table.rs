@@ -145,7 +145,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     StoreRolledBack { from, to } =>
         log Warn "The witness has lost writes: its sequence number went back from {from} to {to}. Systole is \
              repairing it."
-        tell Problem "the witness has lost writes, possibly through a restore from a backup; Systole is repairing it";
+        tell Problem "the witness has lost writes (quorum records, not service data), possibly through a restore from \
+            a backup; Systole is repairing it";
     Event::Safeguard { check } if check.is_healthy(), subject = &check.subject =>
         log Info "Failover is ready again: {subject} works."
         tell Detail "{subject} works again";

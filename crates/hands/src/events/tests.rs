@@ -10,7 +10,7 @@ fn log_and_people_get_the_sentences_of_the_snapshot() {
     let mut begin = crate::tests::begin(Path::new("/nonexistent"));
     begin.configuration.groups[0].name = Some("shop".into());
     let words = EventFormatter::new(&begin.configuration);
-    let file = "src/hands/news/snapshots/events.txt";
+    let file = "src/events/snapshots/events.txt";
     let expected = std::fs::read_to_string(file).unwrap();
     let mut said = Vec::new();
     for line in expected.lines().filter(|line| line.starts_with('{')) {

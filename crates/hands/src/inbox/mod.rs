@@ -251,7 +251,9 @@ impl Inbox {
     }
 
     fn send_to_store(&self, operation: witness_store::StoreRequest) {
-        let _ = self.folder.as_ref().map(|folder| folder.try_send(operation));
+        if let Some(store) = &self.folder {
+            let _ = store.try_send(operation);
+        }
     }
 
     /// Passes an event to all its listeners.

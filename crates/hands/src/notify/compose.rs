@@ -182,12 +182,41 @@ pub fn test_notification(words: &EventFormatter, at_ms: u64) -> Notification {
     bare(title, text, words, at_ms)
 }
 
+/// The limit on remembered titles. A recipient may be unreachable for months.
+const MISSED_TITLES_MAX: usize = 20;
+
+/// The notifications that could not be delivered to one recipient: their number, and the latest titles.
+#[derive(Debug, Default)]
+pub struct MissedNotifications {
+    count: usize,
+    titles: Vec<String>,
+}
+
+impl MissedNotifications {
+    /// Records a notification, and forgets the oldest title if the list is full.
+    pub fn push(&mut self, title: String) {
+        if self.titles.len() == MISSED_TITLES_MAX {
+            self.titles.remove(0);
+        }
+        self.titles.push(title);
+        self.count = self.count.saturating_add(1);
+    }
+
+    /// Returns true if no summary is due.
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+}
+
 /// Builds the summary of notifications that could not be delivered.
-pub fn missed(titles: &[String], words: &EventFormatter, at_ms: u64) -> Notification {
-    let notices = if titles.len() == 1 { "notification" } else { "notifications" };
-    let title = format!("{}: {} earlier {notices} could not be delivered", words.me, titles.len());
+pub fn missed(missed: &MissedNotifications, words: &EventFormatter, at_ms: u64) -> Notification {
+    let noun = if missed.count == 1 { "notification" } else { "notifications" };
+    let title = format!("{}: {} earlier {noun} could not be delivered", words.me, missed.count);
     let mut text = format!("{title}\n\n");
-    text.extend(titles.iter().map(|title| format!("  - {title}\n")));
+    if missed.count > missed.titles.len() {
+        let _ = writeln!(text, "The latest {}:", missed.titles.len());
+    }
+    text.extend(missed.titles.iter().map(|title| format!("  - {title}\n")));
     text.push_str(&troubleshooting::paragraph(&[HelpSection::Notifications]));
     let _ = writeln!(text, "\nFor details, run on {}: systole status, systole history", words.me);
     bare(title, shortened(&text, TEXT), words, at_ms)
@@ -196,4 +225,23 @@ pub fn missed(titles: &[String], words: &EventFormatter, at_ms: u64) -> Notifica
 fn bare(title: String, text: String, words: &EventFormatter, at_ms: u64) -> Notification {
     let (troubles, events, covers) = Default::default();
     Notification { text, title, node: words.me.clone(), at_ms, exit: None, troubles, events, covers, urgent: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn missed_notifications_are_all_counted_but_only_the_latest_are_kept() {
+        let mut undelivered = MissedNotifications::default();
+        for number in 1..=1000 {
+            undelivered.push(format!("title {number}"));
+        }
+        assert_eq!(undelivered.titles.len(), MISSED_TITLES_MAX);
+        let startup = crate::tests::begin(std::path::Path::new("/nonexistent"));
+        let text = missed(&undelivered, &EventFormatter::new(&startup.configuration), 0).text;
+        for part in ["1000 earlier notifications", "The latest 20:\n  - title 981\n", "  - title 1000\n"] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
 }

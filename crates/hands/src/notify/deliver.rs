@@ -144,7 +144,8 @@ impl Recipient {
     /// Delivers queued notifications in order, with retries, and probes the receiver while idle. Returns when the queue
     /// closes.
     pub async fn serve(self, mut queue: mpsc::Receiver<Arc<Notification>>, around: DeliveryContext) {
-        let mut post = DeliveryWorker { way: self, missed: Vec::new(), failed: false, around };
+        let mut post =
+            DeliveryWorker { way: self, missed: compose::MissedNotifications::default(), failed: false, around };
         let mut pause = post.around.pace.first;
         loop {
             match tokio::time::timeout(pause, queue.recv()).await {
@@ -160,8 +161,8 @@ impl Recipient {
 /// The delivery state of one receiver.
 struct DeliveryWorker {
     way: Recipient,
-    /// The titles of the notifications that were dropped and not yet summarised.
-    missed: Vec<String>,
+    /// The notifications that were dropped and not yet summarised.
+    missed: compose::MissedNotifications,
     /// True if the last attempt or probe failed.
     failed: bool,
     around: DeliveryContext,
@@ -216,7 +217,7 @@ impl DeliveryWorker {
         }
         let notice = compose::missed(&self.missed, &self.around.words, wall_ms());
         if self.try_once(&notice).await.is_ok() {
-            self.missed.clear();
+            self.missed = compose::MissedNotifications::default();
         }
     }
 

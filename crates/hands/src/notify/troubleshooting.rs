@@ -135,7 +135,7 @@ pub fn paragraph(sections: &[HelpSection]) -> String {
     format!("\nTroubleshooting:\n{links}")
 }
 
-/// Returns the path of the page that is installed with the executable `PREFIX/bin/systole`.
+/// Returns the path of the page that is installed with `PREFIX/bin/systole` or `PREFIX/sbin/systoled`.
 fn installed_page(executable: &Path) -> PathBuf {
     executable.ancestors().nth(2).unwrap_or(Path::new("/usr")).join(PAGE)
 }

@@ -93,7 +93,7 @@ fn failover_time(core: &ClusterSettings, group: &GroupSettings) -> Option<String
 fn switchover_effect(nodes: usize, resources: &[Resource]) -> String {
     let moved = |r: &&Resource| !matches!(r.kind, ResourceKind::Address | ResourceKind::MailTo);
     let why = match resources.iter().filter(moved).find(|r| r.watching.warm != Some(true)) {
-        Some(cold) => format!("{} does not have warm=yes", cold.word),
+        Some(cold) => format!("{} does not have warm=yes, which would keep it running on both nodes", cold.word),
         None if nodes != 2 => "connection draining requires exactly two nodes".to_owned(),
         None => match can_hand_over() {
             Ok(()) => return "keep client connections open, if the peer supports this too".to_owned(),

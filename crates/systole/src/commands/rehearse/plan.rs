@@ -240,6 +240,7 @@ pub(super) mod tests_only {
         super::situation(&stage(paths, words)?, words, RehearsalFormat::Human)
     }
 
+    /// Returns the human-readable plan for changing to the configuration in `directory`.
     pub fn change(paths: &Paths, directory: &std::path::Path) -> Result<String> {
         super::change(&stage(paths, "")?, directory, paths, RehearsalFormat::Human)
     }

@@ -2,7 +2,7 @@
 
 use crate::commands::client::{ControlClient, StatusQuery};
 use crate::commands::operate::drill;
-use crate::commands::{check, output};
+use crate::commands::output;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use std::io::IsTerminal;

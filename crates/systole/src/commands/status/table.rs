@@ -4,10 +4,15 @@ use crate::commands::terminal::width;
 use std::fmt::Write as _;
 use systole_protocol::text::clean;
 
+/// The ANSI code for a healthy state.
 pub const GREEN: &str = "32";
+/// The ANSI code for a warning.
 pub const YELLOW: &str = "33";
+/// The ANSI code for a failure: bold red.
 pub const RED: &str = "1;31";
+/// The ANSI code for emphasis.
 pub const BOLD: &str = "1";
+/// The ANSI code for secondary text.
 pub const DIM: &str = "2";
 
 /// A cell: its text and its colour, empty for none.

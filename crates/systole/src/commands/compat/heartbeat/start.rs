@@ -1,10 +1,11 @@
 //! Starts the daemon as `heartbeat` did: checks the configuration, detaches, and reports the result. If a service
 //! manager knows the daemon, the start is delegated to it.
 
-use crate::commands::{check, compat};
+use crate::commands::compat;
 use std::fs::File;
 use std::io::{Read, Seek};
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use systole_config::{Diagnostic, Severity};
@@ -70,10 +71,19 @@ fn report_invalid_configuration(found: &[Diagnostic], then: &str) -> ExitCode {
     ExitCode::from(BAD_CONFIGURATION)
 }
 
-/// Builds a command that runs this executable as `systoled`. The real path is used, because it determines the process
-/// name.
+/// Finds the `systoled` that belongs to the executable `systole`: in the same directory, or in `../sbin`.
+fn daemon_beside(systole: &Path) -> Option<PathBuf> {
+    let directory = systole.parent()?;
+    [directory.join("systoled"), directory.with_file_name("sbin").join("systoled")]
+        .into_iter()
+        .find(|path| path.is_file())
+}
+
+/// Builds the command that runs the daemon. Prefers the smaller `systoled` to this executable, which also contains it.
 fn systoled(log: &str, paths: &Paths) -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into()));
+    // Use the real path, because it determines the process name.
+    let systole = std::env::current_exe().unwrap_or_else(|_| "/proc/self/exe".into());
+    let mut command = Command::new(daemon_beside(&systole).unwrap_or(systole));
     command.arg0("systoled").args(["--log", log]);
     if let Some(directory) = &paths.config_dir {
         command.arg("--config-dir").arg(directory);

@@ -122,7 +122,10 @@ fn plan(seen: &StatusReport, wanted: Option<&str>) -> Result<Vec<DrillStep>> {
     let tried = |group: &&GroupStatus| key.as_ref().map_or(group.follows.is_none(), |key| *key == group.key);
     let chosen: Vec<_> = status.groups.iter().filter(tried).collect();
     if chosen.is_empty() && key.is_none() {
-        bail!("every group follows a leader; switch the leader over instead, and the groups move with it");
+        bail!(
+            "every group follows a leader that other software, such as Patroni, elects (follow= in haresources); \
+             switch over with that software, and the groups move too"
+        );
     }
     if chosen.is_empty() {
         let names: Vec<&str> = status.groups.iter().map(GroupStatus::label).collect();

@@ -3,7 +3,7 @@
 pub mod machine;
 mod setup;
 
-use crate::commands::{check, output};
+use crate::commands::output;
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use rustix::event::{PollFd, PollFlags};
