@@ -1,7 +1,8 @@
 //! An independent safety check of every output of the core (the assertions S4, S7, S11 and S12).
 //!
 //! The guard keeps its own records of inputs and outputs, and calls none of the code that makes decisions. It can only
-//! veto a start or a message, and report the violation.
+//! veto a start or a message, and report the violation. `peer` and `incarnation` track received messages, and `sent`
+//! tracks outgoing ones.
 #![forbid(unsafe_code)]
 
 mod incarnation;
@@ -136,8 +137,8 @@ impl Guard {
                 let limit = limit.map(|limit| limit.min(self.timing.deadtime()));
                 for peer in self.peers.iter_mut().filter(|p| p.name == *node) {
                     // The peer may be probed twice. Keep the shorter timeout, unless the peer has answered this probe.
-                    peer.examined =
-                        peer.examined.filter(|_| *host_probe != HostCheckResult::Beats).into_iter().chain(limit).min();
+                    let previous = if *host_probe == HostCheckResult::Beats { None } else { peer.examined };
+                    peer.examined = previous.into_iter().chain(limit).min();
                 }
             }
             Input::HandsDown => self.groups.iter_mut().for_each(|g| g.job = None),

@@ -81,7 +81,7 @@ impl GuardedPeer {
         }
     }
 
-    /// Records a message. Returns true if it is a duplicate or outdated, and so must have no effect. `said` is the
+    /// Records a message. Returns true if it is a duplicate or outdated, and so must have no effect. `sent` is the
     /// range of our sequence numbers that it may acknowledge.
     pub(super) fn record_message(
         &mut self,
@@ -144,7 +144,7 @@ impl GuardedPeer {
         false
     }
 
-    /// Makes the first candidate that matches `it` the current incarnation.
+    /// Makes the first candidate that matches the predicate the current incarnation.
     fn promote_candidate(&mut self, it: impl Fn(&IncarnationRecord) -> bool) {
         if let Some(place) = self.next.iter().position(it) {
             let word = self.next.swap_remove(place);

@@ -218,10 +218,10 @@ fn s11_numbers_grow_and_repeats_are_as_they_were() {
     for number in 5..600 {
         assert_eq!(say(3, number, ClaimState::Idle), None);
     }
-    assert_eq!(say(3, 300, ClaimState::Idle), None, "said again");
-    assert_eq!(say(3, 300, ClaimState::Running), bad, "other words");
+    assert_eq!(say(3, 300, ClaimState::Idle), None, "an exact retransmission");
+    assert_eq!(say(3, 300, ClaimState::Running), bad, "different content");
     assert_eq!(say(3, 599, ClaimState::Want), bad);
-    assert_eq!(say(3, 4, ClaimState::Idle), bad, "never said");
+    assert_eq!(say(3, 4, ClaimState::Idle), bad, "never sent");
     assert_eq!(say(2, 700, ClaimState::Idle), bad, "an older generation");
     assert_eq!(say(4, 1, ClaimState::Idle), None, "a newer one begins anywhere");
     assert_eq!(say(3, 599, ClaimState::Idle), bad);
@@ -243,7 +243,7 @@ fn s12_an_old_or_repeated_beat_changes_nothing_that_is_known() {
     assert!(guard.check_output(&left).is_none(), "late, but heard for the first time");
     assert_eq!(give(&mut guard, 5, 2, JobKind::Stop), Ok(()));
     ended(&mut guard, 6, 2, JobOutcome::Done);
-    assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "none of them took the word back");
+    assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "none of them withdrew the claim");
 }
 
 #[test]
@@ -276,9 +276,9 @@ fn idle_candidate_incarnation_causes_no_violation() {
     hears(&mut guard, 1, beat("a", LIFE + 1, 1, ClaimState::Idle, &[]));
     assert!(guard.check_start(&guard.groups[0], at(2)).is_ok());
     hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
-    assert_eq!(start(&mut guard, 4), Err(Assertion::S4), "the known life goes on");
+    assert_eq!(start(&mut guard, 4), Err(Assertion::S4), "the current incarnation continues");
     hears(&mut guard, 5, beat("a", LIFE + 1, 2, ClaimState::Stopping, &[]));
-    assert_eq!(start(&mut guard, 10_004), Err(Assertion::S7), "the newer life is heard after the older one");
+    assert_eq!(start(&mut guard, 10_004), Err(Assertion::S7), "the newer incarnation outlasts the older one");
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn forged_incarnation_does_not_hide_the_real_one() {
     assert!(guard.check_start(&guard.groups[0], at(4)).is_ok());
     assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
     hears(&mut guard, 5, beat("a", LIFE + 1, 8, ClaimState::Running, &[]));
-    assert_eq!(start(&mut guard, 6), Err(Assertion::S4), "it is the present life, whatever others say");
+    assert_eq!(start(&mut guard, 6), Err(Assertion::S4), "the acknowledged incarnation is current");
 }
 
 /// The restarted peer stops the group and shuts down before its new incarnation is accepted.
@@ -318,7 +318,7 @@ fn forged_number_does_not_hide_a_candidates_messages() {
     assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 2)]))).is_none());
     assert!(guard.check_start(&guard.groups[0], at(5)).is_ok());
     hears(&mut guard, 6, beat("a", LIFE + 1, 3, ClaimState::Running, &[]));
-    assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "it goes on in that life");
+    assert_eq!(start(&mut guard, 7), Err(Assertion::S4), "the real incarnation continues");
 }
 
 /// A clone of the peer sends messages with an older generation and widely spaced numbers.
@@ -330,7 +330,7 @@ fn forged_messages_do_not_evict_the_real_candidate() {
     (1..9).for_each(|n| hears(&mut guard, 2, beat("a", LIFE + 1, n * 1000, ClaimState::Running, &[])));
     assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 2, 2)]))).is_none());
     hears(&mut guard, 3, beat("a", LIFE + 1, 9000, ClaimState::Running, &[]));
-    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the newer life is the present one");
+    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the newer incarnation is current");
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn acknowledged_candidate_becomes_current_despite_a_later_request() {
     hears(&mut guard, 2, Message { body: MessageBody::ReqNodes, ..beat("a", LIFE + 1, 8, ClaimState::Idle, &[]) });
     assert!(guard.check_output(&Output::Send(beat("b", 3, 1, ClaimState::Idle, &[(LIFE + 1, 7)]))).is_none());
     hears(&mut guard, 3, beat("a", LIFE, 2, ClaimState::Running, &[]));
-    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "somebody speaks of the life before");
+    assert!(guard.check_start(&guard.groups[0], at(4)).is_ok(), "the previous incarnation is ignored");
 }
 
 /// A request that arrives before the first heartbeat still raises the highest sequence number.

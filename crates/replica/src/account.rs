@@ -9,6 +9,7 @@ use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+/// A user and group that a thread can act as.
 #[derive(Debug, Clone, Copy)]
 pub struct Account {
     pub uid: Uid,
@@ -24,6 +25,7 @@ impl Account {
         Some(Account { uid: Uid::from_raw(metadata.uid()), gid: Gid::from_raw(metadata.gid()) })
     }
 
+    /// Returns this thread's effective IDs.
     pub fn current() -> Account {
         Account { uid: geteuid(), gid: getegid() }
     }

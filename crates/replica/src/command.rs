@@ -15,6 +15,7 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 /// The number of final output lines that an error quotes.
 const QUOTED_LINES: usize = 3;
 
+/// A command with a clean environment, the C locale and a timeout.
 #[derive(Debug)]
 pub struct ExternalProgram {
     name: String,
@@ -23,6 +24,7 @@ pub struct ExternalProgram {
 }
 
 impl ExternalProgram {
+    /// Prepares a program that runs as root.
     pub fn privileged(path: impl AsRef<Path>) -> ExternalProgram {
         ExternalProgram::new(path.as_ref(), Command::new(path.as_ref()))
     }
@@ -41,10 +43,12 @@ impl ExternalProgram {
         ExternalProgram { name: crate::files::name(path), command, timeout: Duration::from_secs(60) }
     }
 
+    /// Appends one argument. No shell interprets it.
     pub fn arg(self, argument: impl AsRef<OsStr>) -> ExternalProgram {
         self.args([argument])
     }
 
+    /// Appends several arguments.
     pub fn args(mut self, arguments: impl IntoIterator<Item: AsRef<OsStr>>) -> ExternalProgram {
         self.command.args(arguments);
         self

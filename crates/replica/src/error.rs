@@ -3,8 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// The result of an operation on files or programs.
 pub type Result<T> = std::result::Result<T, SystemError>;
 
+/// A failure that is not specific to one database.
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
     #[error("cannot {action} {path}: {source}")]

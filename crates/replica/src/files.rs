@@ -11,10 +11,12 @@ use std::time::Duration;
 /// The timeout for copying a directory between file systems.
 const COPY_TIMEOUT: Duration = Duration::from_secs(86_400);
 
+/// Returns the last component of a path, or an empty string.
 pub fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
+/// Returns the parent directory, or the path itself if it has none.
 pub fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
@@ -31,11 +33,13 @@ pub fn read_text(path: impl AsRef<Path>) -> Result<String> {
     Ok(String::from_utf8_lossy(&fs::read(&path).context("read", &path)?).into_owned())
 }
 
+/// Whether the file exists and was modified less than `age` ago.
 pub fn is_newer_than(path: &Path, age: Duration) -> bool {
     let modified = path.metadata().and_then(|metadata| metadata.modified());
     modified.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed < age))
 }
 
+/// Whether the effective user may write to the path.
 pub fn is_writable(path: &Path) -> bool {
     use rustix::fs::{Access, AtFlags, CWD, accessat};
     // Older kernels cannot check the effective IDs.
@@ -45,6 +49,7 @@ pub fn is_writable(path: &Path) -> bool {
     }
 }
 
+/// Returns the space available to unprivileged users.
 pub fn free_bytes(path: &Path) -> Result<u64> {
     let space = rustix::fs::statvfs(path).context("measure the free space of", path)?;
     Ok(space.f_bavail.saturating_mul(space.f_frsize))
@@ -63,6 +68,7 @@ pub fn touch(path: &Path) -> Result<()> {
     sync(parent(path))
 }
 
+/// Creates a directory and its missing parents, with mode 0700.
 pub fn create_directory(path: &Path) -> Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).context("create", path)?;
     sync(parent(path))
@@ -103,6 +109,7 @@ pub fn remove(path: &Path) -> Result<()> {
     sync(parent(path))
 }
 
+/// Renames a file and syncs the destination's directory.
 pub fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).context("rename", from)?;
     sync(parent(to))
@@ -160,6 +167,7 @@ struct SavedFile {
 }
 
 impl FileSnapshot {
+    /// Saves each file's content and mode, or the fact that it is missing.
     pub fn take(paths: impl IntoIterator<Item = PathBuf>) -> Result<FileSnapshot> {
         let save = |path: PathBuf| {
             let Ok(metadata) = path.metadata() else { return Ok((path, None)) };

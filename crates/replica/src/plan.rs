@@ -26,6 +26,7 @@ pub struct CommitEvidence {
     pub unwaited_commits: bool,
 }
 
+/// What a rebuild does with the existing data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OldData {
     Discard,
@@ -35,6 +36,7 @@ pub enum OldData {
     Replace,
 }
 
+/// The ways to become a replica, cheapest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RejoinPlan {
     Follow,
@@ -43,6 +45,7 @@ pub enum RejoinPlan {
 }
 
 impl RejoinPlan {
+    /// Returns the cheapest plan that discards no acknowledged commit.
     pub fn choose(relation: LogRelation, evidence: CommitEvidence, rebuild_requested: bool) -> RejoinPlan {
         let may_have_commits = match relation {
             LogRelation::Prefix => false,

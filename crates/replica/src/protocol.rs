@@ -71,6 +71,7 @@ impl VerbEnvironment {
     }
 }
 
+/// The state of replication, as reported to the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DriverSyncState {
     InSync,
@@ -88,6 +89,7 @@ impl Display for DriverSyncState {
     }
 }
 
+/// How a finding affects the pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DriverSeverity {
     /// The replica cannot be promoted promptly, so a switchover is refused.
@@ -158,6 +160,7 @@ impl<F: Finding> DriverReport<F> {
     }
 }
 
+/// Runs one verb, with its parameters taken from the environment.
 pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
     let request = VerbEnvironment::from_environment();
     finish(match verb {
@@ -186,6 +189,7 @@ pub fn dispatch(driver: &impl Driver, verb: &str) -> ExitCode {
     })
 }
 
+/// Answers the `status` verb. Only a primary counts as running.
 pub fn status(is_primary: Result<bool, impl Display>) -> ExitCode {
     let (answer, code) = match is_primary {
         Ok(true) => ("running".to_owned(), 0),
@@ -197,10 +201,12 @@ pub fn status(is_primary: Result<bool, impl Display>) -> ExitCode {
     ExitCode::from(code)
 }
 
+/// Converts a verb's result to an exit status, and prints any error.
 pub fn finish(result: Result<(), impl Display>) -> ExitCode {
     result.map_or_else(fail, |()| ExitCode::SUCCESS)
 }
 
+/// Prints the error on one line of standard error.
 pub fn fail(error: impl Display) -> ExitCode {
     let _ = writeln!(std::io::stderr(), "{}", one_line(error));
     ExitCode::FAILURE
@@ -216,10 +222,12 @@ fn one_line(text: impl Display) -> String {
     text.to_string().replace(char::is_control, " ")
 }
 
+/// Tells the daemon which step is in progress.
 pub fn step(text: impl Display) {
     print(format_args!("step: {text}"));
 }
 
+/// Tells the daemon where the old data were moved.
 pub fn report_aside(path: &Path) {
     print(format_args!("aside: {}", path.display()));
 }
@@ -233,10 +241,12 @@ pub struct StepProgress {
 }
 
 impl StepProgress {
+    /// Starts tracking a step, without printing it.
     pub fn new(step: &'static str) -> StepProgress {
         StepProgress { step, printed: Instant::now(), detail: String::new() }
     }
 
+    /// Prints changed progress, at most once a second.
     pub fn update(&mut self, detail: &str) {
         if self.printed.elapsed() >= Duration::from_secs(1) && self.detail != detail {
             step(format_args!("{}, {detail}", self.step));
@@ -246,6 +256,7 @@ impl StepProgress {
     }
 }
 
+/// A size, for display in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bytes(pub u64);
 

@@ -22,10 +22,12 @@ impl ReservedFile {
         ["spare1", "spare2"].into_iter().map(|extension| self.0.with_added_extension(extension))
     }
 
+    /// Creates the missing spare files.
     pub fn reserve(&self) -> Result<()> {
         self.spares().filter(|spare| !spare.exists()).try_for_each(|spare| files::write(&spare, "\n", MODE))
     }
 
+    /// Deletes the spare files.
     pub fn release(&self) -> Result<()> {
         self.spares().try_for_each(|spare| files::remove(&spare))
     }
@@ -44,6 +46,7 @@ impl ReservedFile {
         renameat_with(CWD, &spare, CWD, &self.0, flags).context("replace", &self.0)
     }
 
+    /// Removes the file, keeping its block as a spare if one is missing.
     pub fn remove(&self) -> Result<()> {
         match self.spares().find(|spare| !spare.exists()) {
             Some(vacant) if self.0.exists() => files::rename(&self.0, &vacant),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 /// A marker file inside a directory that may have commits which the primary lacks.
 const PRESERVED: &str = "systole.preserved";
 
+/// A fact about the data, stored as a file beside the directory.
 #[derive(Debug, Clone, Copy)]
 pub enum DataMarker {
     /// A rewind or a rebuild has begun to change the data, which must not be promoted.
@@ -24,6 +25,7 @@ pub enum DataMarker {
 }
 
 impl DataMarker {
+    /// Every marker.
     pub const ALL: [DataMarker; 5] = [
         DataMarker::Incomplete,
         DataMarker::Rewound,
@@ -33,26 +35,32 @@ impl DataMarker {
     ];
 }
 
+/// The location of a database's data.
 #[derive(Debug)]
 pub struct DataDirectory(PathBuf);
 
 impl DataDirectory {
+    /// Normalises the path, which need not exist.
     pub fn new(path: &Path) -> DataDirectory {
         DataDirectory(path.components().collect())
     }
 
+    /// Returns the path, without a trailing slash.
     pub fn path(&self) -> &Path {
         &self.0
     }
 
+    /// Returns a path inside the directory.
     pub fn join(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.join(name)
     }
 
+    /// Returns `DATA.suffix`, beside the directory.
     pub fn sibling(&self, suffix: &str) -> PathBuf {
         self.0.with_added_extension(suffix)
     }
 
+    /// Returns the file that stores a marker.
     pub fn mark_path(&self, mark: DataMarker) -> PathBuf {
         self.sibling(match mark {
             DataMarker::Incomplete => "half",
@@ -63,14 +71,17 @@ impl DataDirectory {
         })
     }
 
+    /// Whether the marker's file exists.
     pub fn has(&self, mark: DataMarker) -> bool {
         self.mark_path(mark).is_file()
     }
 
+    /// Creates the marker durably.
     pub fn set(&self, mark: DataMarker) -> Result<()> {
         files::touch(&self.mark_path(mark))
     }
 
+    /// Removes those of the markers that are set.
     pub fn clear(&self, marks: &[DataMarker]) -> Result<()> {
         marks.iter().filter(|mark| self.has(**mark)).try_for_each(|mark| files::remove(&self.mark_path(*mark)))
     }

@@ -5,6 +5,7 @@ use crate::error::Result;
 use crate::files;
 use std::path::Path;
 
+/// The name of the server's systemd unit.
 #[derive(Debug)]
 pub struct DatabaseUnit(String);
 
@@ -14,6 +15,7 @@ impl DatabaseUnit {
         Path::new("/run/systemd/system").is_dir().then_some(DatabaseUnit(name))
     }
 
+    /// Prepares `systemctl VERB UNIT`, to run as root.
     pub fn systemctl(&self, verb: &str) -> ExternalProgram {
         ExternalProgram::privileged("systemctl").args([verb, &self.0])
     }
@@ -24,6 +26,7 @@ impl DatabaseUnit {
         let _ = self.systemctl("reset-failed").output();
     }
 
+    /// Whether the unit is inactive or failed.
     pub fn is_down(&self) -> Result<bool> {
         let state = self.systemctl("show").args(["--value", "--property=ActiveState"]).output()?;
         Ok(matches!(state.as_str(), "inactive" | "failed"))

@@ -3,6 +3,7 @@
 use crate::error::{Result, SystemError};
 use std::time::{Duration, Instant};
 
+/// Paces a polling loop, and ends it when it makes no progress for too long.
 #[derive(Debug)]
 pub struct Deadline {
     what: &'static str,
@@ -19,6 +20,7 @@ impl Deadline {
         Deadline { what, limit, started: now, progressed: now, progress: String::new() }
     }
 
+    /// Returns the total time waited, including extensions.
     pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }

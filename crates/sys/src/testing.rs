@@ -37,6 +37,7 @@ pub(crate) struct NamespaceHost {
 }
 
 impl NamespaceHost {
+    /// Starts a thread that runs jobs in a network namespace of its own.
     pub fn start() -> NamespaceHost {
         let (jobs, todo) = channel::<Job>();
         let (tell, told) = channel();

@@ -1,7 +1,7 @@
 //! The write grant: the permission for one node to commit writes without its replica (decision 43).
 //!
 //! The nodes and the witness keep a numbered term for each replicated group, which says who has the grant. See
-//! replica.rs for the decisions, and systole-wire for the encoding.
+//! systole-core for the decisions, and systole-wire for the encoding.
 
 use crate::names::GroupId;
 use crate::replication::ReplicaFacts;

@@ -1,4 +1,10 @@
 //! The types that all parts of Systole share: names, settings, messages, status, and the inputs and outputs of the core.
+//!
+//! - [`names`], [`time`], [`settings`]: identifiers, the monotonic clock and the configuration.
+//! - [`api`]: what the core consumes and produces.
+//! - [`message`], [`vote`], [`grant`], [`replication`]: what the nodes and the witness exchange.
+//! - [`fastdead`], [`probe_schedule`]: the timing of failure detection.
+//! - [`status`], [`readiness`], [`level`]: what is reported to the operator.
 #![forbid(unsafe_code)]
 
 pub mod api;

@@ -1,8 +1,7 @@
 //! The schedule of the host probe, which continuously pings a peer's kernel. The hands process and the simulator share
 //! it.
 //!
-//! It counts unanswered probes instead of reading a clock, so a local stall is not mistaken for a peer failure. See
-//! peer/signs.rs for how the result is used.
+//! It counts unanswered probes instead of reading a clock, so a local stall is not mistaken for a peer failure.
 
 use crate::fastdead::HOST_CHECK_TIME;
 use serde::{Deserialize, Serialize};
@@ -30,6 +29,7 @@ pub enum HostProbeChange {
     Missing,
 }
 
+/// How often a host is probed, and when it counts as unresponsive.
 pub struct HostProbeTiming {
     /// The interval between probes while they are answered.
     pub period: Duration,
@@ -53,6 +53,7 @@ impl HostProbeProtocol {
         self.pace().period * 2 + HOST_CHECK_TIME
     }
 
+    /// Returns the probe intervals and limits of this protocol.
     pub fn pace(self) -> HostProbeTiming {
         let millis = Duration::from_millis;
         match self {

@@ -1,5 +1,5 @@
-//! What a replica script reports about its data, and how the data of two nodes are compared.
-//! See replica/promotion.rs for when a comparison decides a promotion, and grant.rs for the write grant.
+//! What a replica script reports about its data, and how the data of two nodes are compared before a promotion. See
+//! [`crate::grant`] for the write grant.
 
 use crate::names::GroupId;
 use serde::{Deserialize, Serialize};

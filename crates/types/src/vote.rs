@@ -1,6 +1,6 @@
 //! The quorum rules, and the votes that the nodes and the witness exchange in heartbeats (decision 42).
 //!
-//! A quorum has three voters: two nodes and a third voter, which is a witness or a third node. See `quorum.rs` for a
+//! A quorum has three voters: two nodes and a third voter, which is a witness or a third node. See systole-core for a
 //! node's decisions, and systole-wire for the encoding.
 
 use crate::names::NodeName;
@@ -134,7 +134,7 @@ pub struct QuorumRecord {
     /// request.
     #[serde(rename = "folder")]
     pub store: Option<u32>,
-    /// The last remaining node, which this node promised at shutdown not to vote against (`quorum/last_node.rs`).
+    /// The last remaining node, which this node promised at shutdown not to vote against.
     pub spares: Option<NodeIndex>,
 }
 
@@ -155,6 +155,7 @@ impl NodeIndex {
         NodeIndex(nodes.iter().filter(|other| *other < node).fold(0, |seat, _| seat.saturating_add(1)))
     }
 
+    /// Returns this node's bit in a set of nodes, or 0 if the index is too large.
     pub fn bit(self) -> u8 {
         1_u8.checked_shl(self.0.into()).unwrap_or(0)
     }
@@ -224,6 +225,7 @@ pub struct ChallengeResponse {
 }
 
 impl Vote {
+    /// Whether the node is among those that the sender reports as missing.
     pub fn misses(&self, seat: NodeIndex) -> bool {
         self.misses & seat.bit() != 0
     }

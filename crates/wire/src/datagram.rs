@@ -9,7 +9,7 @@ use crate::text::{self, decode_text};
 use crate::verified::Verified;
 use systole_types::NodeName;
 
-/// Decodes a single datagram of any format. The daemon uses a [`Session`](crate::Session) instead. A text frame may be
+/// Decodes a single datagram of any format. The daemon uses a [`WireSession`](crate::WireSession) instead. A text frame may be
 /// followed by one NUL, which old senders append.
 ///
 /// # Errors

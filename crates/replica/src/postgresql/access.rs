@@ -21,10 +21,12 @@ const FUNCTIONS: [&str; 4] = [
     "pg_read_binary_file(text, bigint, bigint, boolean)",
 ];
 
+/// Replaces the password file, which only its owner can read.
 pub fn write_password(cluster: &PgCluster, secret: &str) -> Result<()> {
     Ok(files::write(&cluster.password_file(), format!("{PASSWORD_PREFIX}{secret}\n"), 0o600)?)
 }
 
+/// Reads the password of the `systole` role from the password file.
 pub fn password(cluster: &PgCluster) -> Result<String> {
     let text = files::read_text(cluster.password_file()).unwrap_or_default();
     let password = text.lines().find_map(|line| line.strip_prefix(PASSWORD_PREFIX));
@@ -41,6 +43,7 @@ pub fn add_rule(cluster: &PgCluster) -> Result<()> {
     Ok(())
 }
 
+/// Removes Systole's line from `pg_hba.conf`.
 pub fn remove_rule(cluster: &PgCluster) -> Result<()> {
     Ok(files::edit_lines(&cluster.hba_file(), |lines| lines.retain(|line| line != HBA_LINE))?)
 }
@@ -54,6 +57,7 @@ fn privileges() -> [String; 4] {
     ]
 }
 
+/// Whether the server has the `systole` role.
 pub fn role_exists(session: &SqlSession) -> Result<bool> {
     session.value("to_regrole('systole') IS NOT NULL")
 }
@@ -69,6 +73,7 @@ pub fn create_role(session: &SqlSession, secret: &str) -> Result<()> {
     ))
 }
 
+/// Drops the `systole` role, if it exists.
 pub fn drop_role(session: &SqlSession) -> Result<()> {
     if !role_exists(session)? {
         return Ok(());
@@ -77,6 +82,7 @@ pub fn drop_role(session: &SqlSession) -> Result<()> {
     session.execute(&format!("SET synchronous_commit = local; {revokes} DROP ROLE systole"))
 }
 
+/// Whether the `systole` role has the privileges that the driver needs.
 pub fn role_is_usable(session: &SqlSession) -> Result<bool> {
     let functions =
         FUNCTIONS.map(|function| format!(" AND has_function_privilege(oid, '{function}', 'EXECUTE')")).concat();
@@ -100,6 +106,7 @@ pub struct HbaRule {
     error: Option<String>,
 }
 
+/// Returns the rules of `pg_hba.conf`, as the server parses them.
 pub fn rules(session: &SqlSession) -> Result<Vec<HbaRule>> {
     session.rows(
         "SELECT coalesce(line_number, 0) AS line, coalesce(type, '') AS kind, coalesce(database, '{}') AS databases,
@@ -109,6 +116,7 @@ pub fn rules(session: &SqlSession) -> Result<Vec<HbaRule>> {
     )
 }
 
+/// Returns a finding for each rule that the server rejects.
 pub fn invalid_rules(cluster: &PgCluster, rules: &[HbaRule]) -> Vec<PgFinding> {
     let invalid = rules.iter().filter_map(|rule| Some((rule.line, rule.error.clone()?)));
     invalid

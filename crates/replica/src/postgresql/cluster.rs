@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 const ROOT: &str = "/etc/postgresql";
 const SETTINGS: &str = "conf.d/systole.conf";
 
+/// One PostgreSQL instance in Debian's layout.
 #[derive(Debug)]
 pub struct PgCluster {
     pub version: u32,
@@ -51,6 +52,7 @@ fn choose() -> Result<PathBuf> {
 }
 
 impl PgCluster {
+    /// Locates the named cluster, or chooses one if there is no name.
     pub fn find(name: Option<&str>) -> Result<PgCluster> {
         let etc = name.map_or_else(choose, |name| Ok(Path::new(ROOT).join(name)))?;
         let main = etc.join("postgresql.conf");
@@ -62,6 +64,7 @@ impl PgCluster {
         Ok(PgCluster { version, etc, data: DataDirectory::new(data.ok_or(Error::NoDataDirectory(main))?) })
     }
 
+    /// Switches this thread to the account that owns the cluster.
     pub fn assume_owner(&self) -> Result<()> {
         let data = self.data.path();
         let owner = [data, &self.etc, files::parent(data)].into_iter().find_map(Account::owning);
@@ -73,18 +76,22 @@ impl PgCluster {
         label(&self.etc, '/')
     }
 
+    /// Whether the cluster has been set up for Systole.
     pub fn is_set_up(&self) -> bool {
         is_set_up(&self.etc)
     }
 
+    /// Whether data exist, with no unfinished rewind or rebuild.
     pub fn has_complete_data(&self) -> bool {
         self.data.join("PG_VERSION").exists() && !self.data.has(DataMarker::Incomplete)
     }
 
+    /// Returns the systemd unit, or `None` without systemd.
     pub fn unit(&self) -> Option<DatabaseUnit> {
         DatabaseUnit::named(format!("postgresql@{}.service", label(&self.etc, '-')))
     }
 
+    /// Whether dpkg is replacing this version's server package.
     pub fn is_being_upgraded(&self) -> bool {
         crate::unit::is_being_upgraded(&format!("postgresql-{}", self.version))
     }
@@ -94,34 +101,42 @@ impl PgCluster {
         format!("/usr/lib/postgresql/{}/bin/{name}", self.version).into()
     }
 
+    /// Prepares one of PostgreSQL's programs, to run unprivileged.
     pub fn program(&self, name: &str) -> ExternalProgram {
         ExternalProgram::unprivileged(self.program_path(name))
     }
 
+    /// Runs a verb of this driver in the background.
     pub fn start_job(&self, verb: &str) -> Result<()> {
         Ok(command::in_background(&["postgresql", &self.id(), verb])?)
     }
 
+    /// The configuration file that setup adds.
     pub fn settings_file(&self) -> PathBuf {
         self.etc.join(SETTINGS)
     }
 
+    /// The file with the password for connections to the peer.
     pub fn password_file(&self) -> PathBuf {
         self.etc.join("systole.pgpass")
     }
 
+    /// The configured `hba_file`, or the default one.
     pub fn hba_file(&self) -> PathBuf {
         self.etc.join(self.configuration().get("hba_file").unwrap_or("pg_hba.conf"))
     }
 
+    /// The file that `ALTER SYSTEM` writes.
     pub fn auto_file(&self) -> PathBuf {
         self.data.join("postgresql.auto.conf")
     }
 
+    /// The file that makes the server start as a standby.
     pub fn standby_signal(&self) -> PathBuf {
         self.data.join("standby.signal")
     }
 
+    /// The target of the cluster's `log` link, or Debian's default.
     pub fn log_file(&self) -> PathBuf {
         let default = format!("/var/log/postgresql/postgresql-{}.log", label(&self.etc, '-'));
         self.etc.join("log").canonicalize().unwrap_or_else(|_| default.into())
@@ -132,6 +147,7 @@ impl PgCluster {
         runtime_file(&self.etc, extension)
     }
 
+    /// The runtime file with the settings of the current role.
     pub fn role_file(&self) -> PathBuf {
         self.runtime_file("conf")
     }
@@ -146,6 +162,7 @@ impl PgCluster {
         Ok(as_root(|| files::lock(&self.runtime_file("lock")))?)
     }
 
+    /// Reads the settings on disk, including those of `ALTER SYSTEM`.
     pub fn configuration(&self) -> PgConfiguration {
         PgConfiguration::read(&[self.etc.join("postgresql.conf"), self.auto_file()], None)
     }

@@ -14,6 +14,7 @@ const LIMITS: [(&str, &str, u64); 5] = [
     ("max_locks_per_transaction", "max_locks_per_xact setting", 64),
 ];
 
+/// A setting that must be at least as high on a hot standby as on its primary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StandbyLimit {
     pub name: &'static str,
@@ -22,6 +23,7 @@ pub struct StandbyLimit {
     default: u64,
 }
 
+/// The fields of `pg_control` that the driver uses.
 #[derive(Debug)]
 pub struct ControlFile {
     pub identity: String,
@@ -34,6 +36,7 @@ pub struct ControlFile {
 }
 
 impl ControlFile {
+    /// Runs `pg_controldata`, which needs no running server.
     pub fn read(cluster: &PgCluster) -> Result<ControlFile> {
         let text = cluster.program("pg_controldata").arg(cluster.data.path()).output()?;
         let number = |label| field(&text, label, |value| value.parse::<u64>().ok());

@@ -6,8 +6,10 @@ use crate::protocol::Bytes;
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// The result of a step of the PostgreSQL driver.
 pub type Result<T> = std::result::Result<T, Error>;
 
+/// Why a verb failed, worded for the administrator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]

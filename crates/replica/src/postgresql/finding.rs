@@ -4,6 +4,7 @@ use super::conf::ConfLocation;
 use crate::protocol::{self, DriverSeverity};
 use std::path::PathBuf;
 
+/// A problem that a check found, worded for the administrator.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PgFinding {
     #[error("a recovery target will stop replay. Remove the recovery_target setting and restart PostgreSQL.")]

@@ -29,12 +29,14 @@ const QUERY: &str = "CASE WHEN pg_is_in_recovery() THEN (SELECT jsonb_build_obje
             SELECT host(client_addr) AS host, flush_lsn AS flushed, sync_state = 'quorum' AS synchronous FROM pg_stat_replication
             WHERE lower(application_name) = 'systole' AND flush_lsn IS NOT NULL) s) AS senders) p) END";
 
+/// A server's own view of replication.
 #[derive(Debug, Clone, Deserialize)]
 pub enum ReplicationObservation {
     Primary(PrimaryState),
     Replica(ReplicaState),
 }
 
+/// Replication as the primary sees it.
 #[derive(Debug, Clone, Deserialize)]
 pub struct PrimaryState {
     pub flushed: Lsn,
@@ -51,6 +53,7 @@ struct WalSender {
     synchronous: bool,
 }
 
+/// The progress of streaming and replay on a standby.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub struct ReplicaState {
     pub receiver: Option<WalReceiver>,
@@ -63,6 +66,7 @@ pub struct ReplicaState {
     pub has_target: bool,
 }
 
+/// The process that streams WAL from the primary.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct WalReceiver {
     pid: u32,
@@ -79,6 +83,7 @@ pub enum ReplayWait {
     Conflict,
 }
 
+/// The sync state to report, with any finding that explains it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Assessment {
     pub state: DriverSyncState,
@@ -86,6 +91,7 @@ pub struct Assessment {
 }
 
 impl ReplicationObservation {
+    /// Reads the state in a single query.
     pub fn take(session: &SqlSession) -> Result<ReplicationObservation> {
         session.value(QUERY)
     }
@@ -138,6 +144,7 @@ impl PrimaryState {
 }
 
 impl ReplicaState {
+    /// Returns the bytes of WAL received but not yet replayed.
     pub fn unreplayed(&self) -> u64 {
         self.received.map_or(0, |received| received.bytes_after(self.replayed))
     }

@@ -13,6 +13,7 @@ use tokio_postgres::error::SqlState;
 
 const TIMELINE: &str = "('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 
+/// An open connection to the other node's server.
 pub struct PeerServer {
     pub name: String,
     pub session: SqlSession,
@@ -48,6 +49,7 @@ pub fn with_database(conninfo: &str, version: u32) -> String {
     format!("{conninfo} {}", session::conninfo(&[("dbname", "postgres"), ("options", &session::options(version))]))
 }
 
+/// Opens a session to the server at one address of the peer.
 pub fn connect(cluster: &PgCluster, host: &str) -> Result<SqlSession> {
     // Before the setup the peer may have an older version, which would reject the newer options.
     let version = if cluster.is_set_up() { cluster.version } else { super::checks::preflight::OLDEST_VERSION };
@@ -79,6 +81,7 @@ fn is_local(address: &SocketAddr) -> bool {
 }
 
 impl PeerServer {
+    /// Connects to the peer, skipping addresses that belong to this node.
     pub fn find(cluster: &PgCluster, request: &VerbEnvironment) -> Result<PeerServer> {
         let port = port(cluster);
         let is_remote = |host: &&String| {
@@ -124,6 +127,7 @@ impl PeerServer {
         Ok(Some(PeerServer { name: name.to_owned(), session, conninfo: conninfo(cluster, host), identity, is_primary }))
     }
 
+    /// Returns the peer's timelines up to its current WAL position.
     pub fn history(&self) -> Result<TimelineHistory> {
         let (timeline, end): (u32, Lsn) =
             self.session.value(&format!("jsonb_build_array({TIMELINE}, pg_current_wal_lsn())"))?;

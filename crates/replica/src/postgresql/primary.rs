@@ -17,6 +17,7 @@ use crate::wait::Deadline;
 use rustix::process::Signal;
 use std::time::Duration;
 
+/// The verb of the background checkpoint.
 pub const CHECKPOINT_JOB: &str = "checkpoint";
 /// The time allowed for a clean shutdown, which avoids a rewind. It is short because clients wait while the server
 /// waits for a checkpoint, the archive and a replica that may be gone.
@@ -28,6 +29,7 @@ pub fn is_in_production(cluster: &PgCluster) -> Result<bool> {
     Ok(process::phase(cluster) == Some(PostmasterPhase::Ready) && ControlFile::read(cluster)?.in_production)
 }
 
+/// Makes this server the primary. Refuses incomplete data.
 pub fn start(cluster: &PgCluster) -> Result<()> {
     if !cluster.has_complete_data() {
         return Err(Error::NothingToPromote);
@@ -131,6 +133,7 @@ pub fn checkpoint(cluster: &PgCluster) -> Result<()> {
     SqlSession::local(cluster, server::CLEAN_SHUTDOWN)?.execute("CHECKPOINT")
 }
 
+/// Demotes the server, unless the daemon has not taken it over since setup.
 pub fn stop(cluster: &PgCluster) -> Result<()> {
     if is_origin(cluster) || !demote(cluster)? {
         return Ok(());
@@ -181,6 +184,7 @@ fn require_primary(cluster: &PgCluster) -> Result<Option<u64>> {
     Ok(ServerRole::read(cluster).and_then(|role| role.keep_mb()))
 }
 
+/// Lets commits complete without the replica.
 pub fn alone(cluster: &PgCluster) -> Result<()> {
     let role = ServerRole::Standalone { keep_mb: require_primary(cluster)? };
     // Commits are blocked, so request the reload before running any query.
@@ -205,6 +209,7 @@ pub fn has_stayed_synchronous(cluster: &PgCluster) -> bool {
         && is_in_production(cluster).unwrap_or(false)
 }
 
+/// Makes commits wait for the replica.
 pub fn both(cluster: &PgCluster) -> Result<()> {
     let keep_mb = require_primary(cluster)?;
     let session = match SqlSession::local(cluster, PROOF_TIMEOUT) {

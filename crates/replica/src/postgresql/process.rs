@@ -14,6 +14,7 @@ use std::time::Duration;
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The server's state according to `postmaster.pid`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PostmasterPhase {
     Starting,
@@ -33,6 +34,7 @@ pub struct Postmaster {
 }
 
 impl Postmaster {
+    /// Reads `postmaster.pid`. Returns `None` if it is missing or stale.
     pub fn find(cluster: &PgCluster) -> Option<Postmaster> {
         let text = files::read_text(cluster.data.join("postmaster.pid")).ok()?;
         let line = |index| text.lines().nth(index).unwrap_or_default().trim();
@@ -51,6 +53,7 @@ impl Postmaster {
         let _ = kill_process(self.pid, signal);
     }
 
+    /// Returns the path of the server's Unix socket.
     pub fn socket(&self) -> PathBuf {
         Path::new(&self.socket_directory).join(format!(".s.PGSQL.{}", self.port))
     }
@@ -67,15 +70,18 @@ impl Postmaster {
         answer.is_ok()
     }
 
+    /// Whether the executable was replaced or removed after the server started.
     pub fn runs_deleted_program(&self) -> bool {
         proc_file(self.pid, "exe").read_link().is_ok_and(|path| files::name(&path).ends_with(" (deleted)"))
     }
 }
 
+/// Returns the server's state, or `None` if it is not running.
 pub fn phase(cluster: &PgCluster) -> Option<PostmasterPhase> {
     Postmaster::find(cluster).map(|postmaster| postmaster.phase)
 }
 
+/// Sends SIGHUP to a running server, without waiting for the effect.
 pub fn reload(cluster: &PgCluster) {
     if let Some(postmaster) = Postmaster::find(cluster) {
         postmaster.signal(Signal::HUP);
@@ -96,6 +102,7 @@ fn belongs_to(cluster: &PgCluster, pid: Pid) -> bool {
         && inode(&proc_file(pid, "cwd")).is_some_and(|directory| Some(directory) == inode(cluster.data.path()))
 }
 
+/// Lists the cluster's processes by scanning `/proc`.
 pub fn all(cluster: &PgCluster) -> Vec<Pid> {
     let pids = files::list("/proc").into_iter().filter_map(|path| parse_pid(&files::name(&path)));
     pids.filter(|pid| belongs_to(cluster, *pid)).collect()
@@ -126,6 +133,7 @@ pub struct RecoveryProgress {
 }
 
 impl RecoveryProgress {
+    /// Finds the startup process by its title, so it needs no connection.
     pub fn observe(cluster: &PgCluster) -> Option<RecoveryProgress> {
         let titled = |pid| Some((pid, files::read_text(proc_file(pid, "cmdline")).ok()?));
         let titles: Vec<_> = all(cluster).into_iter().filter_map(titled).collect();

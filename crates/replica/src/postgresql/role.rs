@@ -21,6 +21,7 @@ const REPAIR_AFTER: Duration = Duration::from_millis(100);
 const RETRY_INTERVAL: &str = "wal_retrieve_retry_interval";
 const KEEP_SIZE: &str = "wal_keep_size";
 
+/// The replication role, stored as settings in the role file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerRole {
     /// A standby without an upstream server.
@@ -42,6 +43,7 @@ pub enum ServerRole {
 }
 
 impl ServerRole {
+    /// Parses the role file. Returns `None` if there is none.
     pub fn read(cluster: &PgCluster) -> Option<ServerRole> {
         let settings = PgConfiguration::read(&[cluster.role_file()], None);
         let keep_mb = settings.number(KEEP_SIZE);
@@ -55,6 +57,7 @@ impl ServerRole {
         }
     }
 
+    /// Removes the role file.
     pub fn clear(cluster: &PgCluster) -> Result<()> {
         Ok(as_root(|| ReservedFile(cluster.role_file()).remove())?)
     }
@@ -71,10 +74,12 @@ impl ServerRole {
         Ok(as_root(|| ReservedFile(cluster.role_file()).release())?)
     }
 
+    /// Whether the role is not one of the standby roles.
     pub fn is_primary(&self) -> bool {
         !matches!(self, ServerRole::Detached | ServerRole::Replica { .. })
     }
 
+    /// Returns the megabytes of WAL that this role keeps for the replica.
     pub fn keep_mb(&self) -> Option<u64> {
         match self {
             ServerRole::Primary { keep_mb } | ServerRole::Standalone { keep_mb } => *keep_mb,

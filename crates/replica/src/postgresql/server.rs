@@ -35,6 +35,7 @@ const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
 const TEMPORARY: &str = " # for one start by Systole";
 
+/// Which settings the server is started with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartMode {
     /// Start with the configuration on disk, unchanged.
@@ -68,10 +69,12 @@ pub fn open_for_comparison(cluster: &PgCluster, control: &ControlFile) -> Result
     set_temporary(cluster, &[])
 }
 
+/// Whether the server is marked as opened for a WAL comparison.
 pub fn is_open_for_comparison(cluster: &PgCluster) -> bool {
     cluster.runtime_file(OPENED).exists()
 }
 
+/// Removes the comparison marker.
 pub fn end_comparison(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| files::remove(&cluster.runtime_file(OPENED)))?)
 }
@@ -194,6 +197,7 @@ pub struct ServerLog<'a> {
 impl ServerLog<'_> {
     const MAX_BYTES: u64 = 1 << 20;
 
+    /// Notes the ends of the log files, so that only later lines are read.
     pub fn from_here(cluster: &PgCluster) -> ServerLog<'_> {
         let sized = |path: PathBuf| Some((path.clone(), path.metadata().ok()?.len()));
         ServerLog { cluster, offsets: ServerLog::files(cluster).filter_map(sized).collect() }

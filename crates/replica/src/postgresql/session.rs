@@ -53,6 +53,7 @@ enum SqlTransport {
     },
 }
 
+/// A blocking SQL connection with a timeout.
 pub struct SqlSession {
     transport: SqlTransport,
     pub timeout: Duration,
@@ -64,6 +65,7 @@ impl SqlSession {
         SqlSession::in_database(cluster, "postgres", timeout)
     }
 
+    /// Connects to one database of the local server, over its Unix socket.
     pub fn in_database(cluster: &PgCluster, database: &str, timeout: Duration) -> Result<SqlSession> {
         let postmaster = Postmaster::find(cluster).ok_or(Error::NotRunning)?;
         let conninfo = conninfo(&[
@@ -86,6 +88,7 @@ impl SqlSession {
         }
     }
 
+    /// Opens a direct connection, without TLS.
     pub fn connect(config: &Config, timeout: Duration) -> Result<SqlSession> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| Error::Connection(error.to_string()))?;
@@ -99,10 +102,12 @@ impl SqlSession {
         SqlSession { transport: SqlTransport::Psql { program: cluster.program_path("psql"), conninfo }, timeout }
     }
 
+    /// Whether statements go through `psql`.
     pub fn is_fallback(&self) -> bool {
         matches!(self.transport, SqlTransport::Psql { .. })
     }
 
+    /// Runs SQL and discards its result.
     pub fn execute(&self, sql: &str) -> Result<()> {
         self.last_value(sql).map(drop)
     }
@@ -112,14 +117,17 @@ impl SqlSession {
         Ok(serde_json::from_str(&self.last_value(&format!("SELECT coalesce(to_jsonb(({expression})), 'null')"))?)?)
     }
 
+    /// Deserialises a query's single row by column name.
     pub fn row<T: DeserializeOwned>(&self, query: &str) -> Result<T> {
         self.value(&format!("SELECT result FROM ({query}) result"))
     }
 
+    /// Deserialises all rows by column name.
     pub fn rows<T: DeserializeOwned>(&self, query: &str) -> Result<Vec<T>> {
         self.value(&format!("SELECT coalesce(jsonb_agg(result), '[]') FROM ({query}) result"))
     }
 
+    /// Returns a setting's current value, or an empty string if it is unknown.
     pub fn setting(&self, name: &'static str) -> Result<String> {
         self.value(&format!("coalesce(current_setting('{name}', true), '')"))
     }

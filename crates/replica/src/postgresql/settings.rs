@@ -10,7 +10,9 @@ use crate::store::DataMarker;
 use serde::Deserialize;
 use std::path::PathBuf;
 
+/// The setting that decides whether commits wait for a replica.
 pub const STANDBY_NAMES: &str = "synchronous_standby_names";
+/// The value of [`STANDBY_NAMES`] that makes commits wait.
 pub const SYNCHRONOUS: &str = "ANY 1 (systole)";
 /// The settings that lose committed rows unless they are on.
 pub const DURABILITY: [&str; 3] = ["synchronous_commit", "fsync", "full_page_writes"];
@@ -18,6 +20,7 @@ pub const DURABILITY: [&str; 3] = ["synchronous_commit", "fsync", "full_page_wri
 const NO_RESTORE: &str =
     "# An old primary must not fetch the new timeline from an archive before it is rewound.\nrestore_command = ''";
 
+/// Returns the text for Systole's settings file.
 pub fn template(cluster: &PgCluster) -> String {
     let [origin, role] =
         [cluster.data.mark_path(DataMarker::Origin), cluster.role_file()].map(|path| quote(&path.to_string_lossy()));
@@ -99,6 +102,7 @@ pub fn disable_conflicts(cluster: &PgCluster) -> Result<()> {
     Ok(conflicts(cluster, &cluster.configuration()).iter().try_for_each(|entry| entry.place.disable())?)
 }
 
+/// Whether a value is safe for the settings in [`DURABILITY`].
 pub fn is_durable(value: &str) -> bool {
     is_on(value) || value.eq_ignore_ascii_case("remote_apply")
 }
@@ -148,6 +152,7 @@ pub struct RejectedLine {
     pub blocks_reload: bool,
 }
 
+/// Lists the configuration lines that the server cannot apply.
 pub fn rejected_lines(session: &SqlSession) -> Result<Vec<RejectedLine>> {
     session.rows(
         "SELECT sourcefile AS file, sourceline AS line, lower(name) AS name, error, current_setting(name, true) IS NULL AS blocks_reload

@@ -19,6 +19,7 @@ use crate::plan::OldData;
 use crate::protocol::{self, VerbEnvironment, print};
 use crate::store::DataMarker;
 
+/// Prepares the cluster for replication under Systole.
 pub fn setup(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     if request.secret.is_empty() {
         return Err(Error::NoSecret);
@@ -174,6 +175,7 @@ fn restart(cluster: &PgCluster, mut session: SqlSession) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)
 }
 
+/// Undoes the setup. Changes nothing if there was none.
 pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let id = cluster.id();
     if !cluster.is_set_up() {

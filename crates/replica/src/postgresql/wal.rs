@@ -17,12 +17,14 @@ const RECORD_HEADER: u64 = 24;
 pub struct Lsn(pub u64);
 
 impl Lsn {
+    /// Parses PostgreSQL's notation, such as `16/B374D848`.
     pub fn parse(text: &str) -> Option<Lsn> {
         let (high, low) = text.split_once('/')?;
         let half = |text| u32::from_str_radix(text, 16).ok().map(u64::from);
         Some(Lsn(half(high)? << 32 | half(low)?))
     }
 
+    /// Returns the distance from `earlier`, or 0 if that is ahead.
     pub fn bytes_after(self, earlier: Lsn) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
@@ -86,6 +88,7 @@ pub struct Wal {
     pub segment_size: u64,
 }
 
+/// One WAL file.
 #[derive(Debug)]
 pub struct Segment {
     pub path: PathBuf,
@@ -122,6 +125,7 @@ impl Wal {
         self.segments().into_iter().rfind(has_byte).ok_or(Error::MissingWal(byte))
     }
 
+    /// Returns the timelines that lead to `end`.
     pub fn history(&self, end: Lsn) -> Result<TimelineHistory> {
         let timeline = self.segment_at(end.previous())?.timeline;
         let file = files::read_text(self.directory.join(format!("{timeline:08X}.history"))).unwrap_or_default();

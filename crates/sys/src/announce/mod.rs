@@ -78,7 +78,8 @@ impl Announcer {
 /// address. `purpose` appears in error messages.
 pub(crate) fn packet_socket(interface: &Interface, purpose: &str) -> io::Result<(Socket, [u8; 6])> {
     let name = &interface.name;
-    let mac = interface.mac.filter(|_| interface.is_ethernet()).ok_or_else(|| {
+    let mac = if interface.is_ethernet() { interface.mac } else { None };
+    let mac = mac.ok_or_else(|| {
         let text = format!("cannot {purpose} on {name}: not an Ethernet interface");
         io::Error::new(io::ErrorKind::Unsupported, text)
     })?;

@@ -22,10 +22,12 @@ pub(super) struct TimestampedSocket {
 }
 
 impl TimestampedSocket {
+    /// Takes simultaneous readings of both clocks, to convert the kernel's timestamps.
     pub fn new(socket: Socket, wall_ns: u64, monotonic_ns: u64) -> TimestampedSocket {
         TimestampedSocket { socket, distance_ns: distance(wall_ns, monotonic_ns) }
     }
 
+    /// Reads one batch and passes its datagrams to `each`.
     pub fn receive(
         &mut self,
         batch: &mut DatagramBatch,

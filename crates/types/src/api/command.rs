@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+/// A command that a message advises the administrator to run.
 #[derive(Debug, Clone, Copy)]
 pub enum SuggestedCommand {
     ShowStatus,

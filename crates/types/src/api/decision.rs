@@ -40,6 +40,7 @@ pub struct SilenceTimeline {
 }
 
 impl GroupDecision {
+    /// Creates a decision that records only its time.
     pub fn at(now: Moment) -> GroupDecision {
         GroupDecision { at: now, ..GroupDecision::default() }
     }

@@ -48,9 +48,9 @@ pub enum Input {
     /// The maintenance record that the previous daemon persisted.
     #[serde(rename = "Paused")]
     MaintenanceLoaded { pause: MaintenanceRecord },
-    /// The quorum rule from [`Output::RememberRule`](crate::Output::RememberRule) has been persisted.
+    /// The quorum rule from [`Output::PersistRule`](crate::Output::PersistRule) has been persisted.
     RuleWritten { agreed: QuorumRecord },
-    /// The write grants from [`Output::RememberRights`](crate::Output::RememberRights) have been persisted.
+    /// The write grants from [`Output::PersistGrants`](crate::Output::PersistGrants) have been persisted.
     #[serde(rename = "RightsWritten")]
     GrantsWritten { records: Vec<(GroupId, GrantRecord)> },
     /// The observed state of a group's replica has changed.
@@ -158,7 +158,7 @@ pub enum GroupSelection {
     Failback,
 }
 
-/// The response to an [`ClusterRequest`]. It is sent when the work is complete, not when the request is accepted.
+/// The response to a [`ClusterRequest`]. It is sent when the work is complete, not when the request is accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterResponse {

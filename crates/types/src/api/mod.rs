@@ -1,4 +1,4 @@
-//! The types that cross the boundary of the core: inputs, outputs, jobs and recordings.
+//! The types that cross the boundary of the core: inputs, outputs and jobs.
 
 pub mod cause;
 pub mod command;

@@ -1,6 +1,6 @@
 //! Network requests that the core sends to the hands process, and their results.
 //!
-//! See peer/signs.rs, core/src/group/arp/mod.rs and `node/neighbours.rs` for when they are made.
+//! They cover ARP and host probes, the witness store and fencing.
 
 use crate::grant::GrantTerm;
 use crate::names::{GroupId, LinkName, NodeName};

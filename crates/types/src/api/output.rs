@@ -47,9 +47,9 @@ pub enum Output {
     /// [`Input::Gaps`]: crate::Input::Gaps
     #[serde(rename = "RememberGaps")]
     PersistGaps { node: NodeName, observed: ObservedGaps },
-    /// Persist the maintenance record. [`Input::Paused`] restores it at the next start.
+    /// Persist the maintenance record. [`Input::MaintenanceLoaded`] restores it at the next start.
     ///
-    /// [`Input::Paused`]: crate::Input::Paused
+    /// [`Input::MaintenanceLoaded`]: crate::Input::MaintenanceLoaded
     #[serde(rename = "RememberPause")]
     PersistMaintenance { pause: MaintenanceRecord },
     /// Persist the quorum rule, then confirm with [`Input::RuleWritten`](crate::Input::RuleWritten).

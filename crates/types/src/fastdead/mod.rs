@@ -1,6 +1,6 @@
 //! Computes the timeouts of fast failure detection from the observed gaps between a peer's heartbeats.
 //!
-//! See peer/detection.rs for when they apply, and core/src/peer/gaps/mod.rs for the measurements.
+//! The core measures the gaps and decides when these timeouts apply.
 
 use crate::settings::timing::Timing;
 use crate::time::ms;

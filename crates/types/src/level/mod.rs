@@ -233,7 +233,10 @@ impl LevelCase<'_> {
         {
             Some(LevelLimit::SingleLink { group: label, link: link.clone() })
         } else if probed {
-            let link = networks.find(carries).filter(|_| lifetime.is_none())?;
+            if lifetime.is_some() {
+                return None;
+            }
+            let link = networks.find(carries)?;
             Some(LevelLimit::NoExpiry { group: label, node, link })
         } else if lifetime.is_none_or(|time| time + EXPIRED_WITHIN > self.safeguards.timing.deadtime() + OVERLAP_MAX) {
             Some(LevelLimit::OutlivesDaemon { group: label, node, link: networks.next() })

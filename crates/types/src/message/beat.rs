@@ -88,6 +88,7 @@ impl Beat {
         self
     }
 
+    /// Returns the sender's claim on a group, if the heartbeat has one.
     pub fn claim(&self, group: GroupId) -> Option<&Claim> {
         if self.claims.len() > LINEAR_SEARCH_MAX
             && let Ok(place) = self.claims.binary_search_by_key(&group, |claim| claim.group)

@@ -65,6 +65,7 @@ impl ClusterSettings {
         digest == self.digest || self.former.is_some_and(|former| former.digest == digest)
     }
 
+    /// Whether the cluster has exactly two nodes.
     pub fn is_pair(&self) -> bool {
         self.nodes.len() == 2
     }

@@ -351,7 +351,7 @@ pub enum PartitionStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UnknownLocation {
-    /// A host answers for a service address. The fields are those of [`Wire::Answered`](crate::Wire::Answered).
+    /// A host answers for a service address. The fields are those of [`ArpProbeResult::Answered`](crate::ArpProbeResult::Answered).
     Answers { address: String, by: String, serves: Option<bool> },
     /// These nodes may be running the group: their heartbeats are missing or rejected.
     Unheard { nodes: Vec<NodeName> },

@@ -61,10 +61,12 @@ impl DetectionTime {
         }
     }
 
+    /// Detection takes the full deadtime, for the reason in `limit`.
     pub fn at_deadtime(settings: &ClusterSettings, limit: DetectionLimit) -> DetectionTime {
         DetectionTime { within_ms: ms(settings.timing.deadtime()), limit }
     }
 
+    /// Detection takes `within`, or deadtime if that is shorter.
     pub fn by_host_probe(settings: &ClusterSettings, within: Duration) -> DetectionTime {
         if within < settings.timing.deadtime() {
             DetectionTime { within_ms: ms(within), limit: DetectionLimit::HostProbe }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The state of a group's primary and replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicationStatus {
+    /// The term of the write grant.
     pub number: u64,
     /// The node that holds the write grant, and so may run standalone.
     pub right: Option<NodeName>,

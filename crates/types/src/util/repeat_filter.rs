@@ -9,6 +9,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of values tracked. Further ones are not suppressed.
 const TRACKED_MAX: usize = 16;
 
+/// Remembers recently reported values, to rate-limit their repeats.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct RepeatFilter<T>(Vec<(T, Moment)>);
@@ -35,6 +36,7 @@ impl<T: PartialEq> RepeatFilter<T> {
         self.0.iter().rev().filter(move |(_, at)| now.since(*at) < REPEAT_AFTER).map(|(value, _)| value)
     }
 
+    /// Gives access to the remembered values, without changing their times.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.0.iter_mut().map(|(value, _)| value)
     }

@@ -1,6 +1,6 @@
-//! Encodes the write grant state of a replica: `c=COPY/NUMBER/RIGHT/ASKS/COMPLETE`.
+//! Encodes the write grant state of a replica: `c=REPLICA/TERM/GRANT/REQUEST/SYNC`.
 //!
-//! RIGHT is `a` and the index of the node that has the grant. If neither has it, RIGHT names the arbiter: `n` for none,
+//! GRANT is `a` and the index of the node that has the grant. If neither has it, GRANT names the arbiter: `n` for none,
 //! `f` for a fence device, `s` for a timeout, or `w` and the identity of a witness.
 
 use super::{SplitParts, eight_digits, flag, hex, letter, of_letter, push_digits, push_hex};

@@ -96,13 +96,15 @@ pub(crate) fn encode(beat: &Beat) -> String {
     if let Some(pause) = &beat.maintenance {
         push_maintenance(&mut out, pause);
     }
-    beat.vote.iter().for_each(|word| vote::push(&mut out, word, beat.version));
+    if let Some(vote) = &beat.vote {
+        vote::push(&mut out, vote, beat.version);
+    }
     beat.copies.iter().for_each(|word| grant::push(&mut out, word));
-    for hears in &beat.acks {
-        out.extend([" h=", hears.node.as_str(), "/"]);
-        push_hex(&mut out, hears.generation.0);
+    for ack in &beat.acks {
+        out.extend([" h=", ack.node.as_str(), "/"]);
+        push_hex(&mut out, ack.generation.0);
         out.push('/');
-        push_hex(&mut out, hears.sequence.0);
+        push_hex(&mut out, ack.sequence.0);
     }
     beat.claims.iter().for_each(|claim| push_claim(&mut out, claim));
     out

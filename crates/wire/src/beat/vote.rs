@@ -25,7 +25,9 @@ const CAUSES: [(ExclusionCause, &str); 3] =
 pub(super) fn push(out: &mut String, vote: &Vote, version: u16) {
     let part = |out: &mut String, number: Option<u64>| {
         out.push('/');
-        number.into_iter().for_each(|number| push_hex(out, number));
+        if let Some(number) = number {
+            push_hex(out, number);
+        }
     };
     out.push_str(" v=");
     push_digits(out, vote.third.into(), 8);

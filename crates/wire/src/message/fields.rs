@@ -18,6 +18,7 @@ impl<'a> FrameReader<'a> {
             .transpose()
     }
 
+    /// Required text without control characters.
     pub fn text(&self, name: Name) -> Result<&'a str, DecodeError> {
         self.text_if(name)?.ok_or(DecodeError::Missing(name))
     }
@@ -33,30 +34,37 @@ impl<'a> FrameReader<'a> {
         }
     }
 
+    /// A copy of a required text.
     pub fn owned(&self, name: Name) -> Result<String, DecodeError> {
         self.text(name).map(str::to_owned)
     }
 
+    /// A copy of an optional text.
     pub fn owned_if(&self, name: Name) -> Result<Option<String>, DecodeError> {
         Ok(self.text_if(name)?.map(str::to_owned))
     }
 
+    /// An optional hexadecimal number, without sign or prefix.
     pub fn hex_if(&self, name: Name) -> Result<Option<u64>, DecodeError> {
         self.number_if(name, 16)
     }
 
+    /// A required hexadecimal number.
     pub fn hex(&self, name: Name) -> Result<u64, DecodeError> {
         self.hex_if(name)?.ok_or(DecodeError::Missing(name))
     }
 
+    /// A required hexadecimal number that fits in 16 bits.
     pub fn short(&self, name: Name) -> Result<u16, DecodeError> {
         u16::try_from(self.hex(name)?).map_err(|_| DecodeError::BadValue(name))
     }
 
+    /// An optional decimal number, without a sign.
     pub fn decimal_if(&self, name: Name) -> Result<Option<u64>, DecodeError> {
         self.number_if(name, 10)
     }
 
+    /// A required decimal number.
     pub fn decimal(&self, name: Name) -> Result<u64, DecodeError> {
         self.decimal_if(name)?.ok_or(DecodeError::Missing(name))
     }
@@ -75,11 +83,13 @@ impl<'a> FrameReader<'a> {
         bytes.iter().try_fold(0, add).map(Some).ok_or(DecodeError::BadValue(name))
     }
 
+    /// An optional node name, validated.
     pub fn node_if(&self, name: Name) -> Result<Option<NodeName>, DecodeError> {
         let Some(text) = self.any_text_if(name)? else { return Ok(None) };
         NodeName::new(text).map(Some).map_err(|error| DecodeError::BadNode(name, error))
     }
 
+    /// A required node name, validated.
     pub fn node(&self, name: Name) -> Result<NodeName, DecodeError> {
         self.node_if(name)?.ok_or(DecodeError::Missing(name))
     }
@@ -97,6 +107,7 @@ impl<'a> FrameReader<'a> {
         Ok(nodes)
     }
 
+    /// An optional binary field of exactly 16 bytes.
     pub fn uuid_if(&self, name: Name) -> Result<Option<Uuid>, DecodeError> {
         match self.0.get(name) {
             None => Ok(None),

@@ -66,7 +66,7 @@ pub struct WireSession {
 }
 
 impl WireSession {
-    /// Starts a session. `life` is the session ID; it must be random, because the encryption keys are derived from it.
+    /// Starts a session. Its ID must be random, because the encryption keys are derived from it.
     pub fn new(keys: KeyRing, me: &NodeName, nodes: &[NodeName], life: u64) -> WireSession {
         let peers = nodes.iter().filter(|node| *node != me).map(PeerSessions::new).collect();
         let header = SealedHeader { sender: sealed::sender(me), session: life, number: 0 };
@@ -125,7 +125,9 @@ impl WireSession {
     ) -> Result<EncodedMessage, EncodeError> {
         let frame = || {
             let mut frame = message::encode(message, stamp)?;
-            remarks.into_iter().for_each(|remarks| remarks::add(&mut frame, remarks));
+            if let Some(remarks) = remarks {
+                remarks::add(&mut frame, remarks);
+            }
             Ok(frame)
         };
         self.sent.note(message, self.seals());

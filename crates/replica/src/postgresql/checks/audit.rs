@@ -44,6 +44,7 @@ struct ReplicationSlot {
     abandoned: bool,
 }
 
+/// Checks a running server for risks to replication and failover.
 pub fn audit(
     cluster: &PgCluster,
     request: &VerbEnvironment,
@@ -93,6 +94,7 @@ pub fn audit(
     Ok(findings)
 }
 
+/// Reports the configured settings that can lose commits.
 pub fn durability_in_files(configuration: &PgConfiguration) -> Vec<PgFinding> {
     let weak = DURABILITY.iter().filter_map(|name| configuration.entry(name)).filter(|entry| !is_durable(&entry.value));
     weak.map(|entry| PgFinding::NotDurable {

@@ -24,6 +24,7 @@ const POLL: Duration = Duration::from_millis(50);
 /// The polling interval when each query has to start a process.
 const SLOW_POLL: Duration = Duration::from_millis(500);
 
+/// Answers the `status` verb.
 pub fn is_primary(cluster: &PgCluster) -> Result<bool> {
     if primary::is_origin(cluster) || !primary::may_be_primary(cluster) {
         return Ok(false);
@@ -52,6 +53,7 @@ fn is_recovering(error: &Error) -> bool {
     matches!(error, Error::Server { code: SqlState::CANNOT_CONNECT_NOW, .. })
 }
 
+/// Fills in the report of the `fit` verb.
 pub fn fit(
     cluster: &PgCluster,
     request: &VerbEnvironment,
@@ -163,6 +165,7 @@ fn findings(
     findings
 }
 
+/// Returns the findings of the `check` verb, which also works before setup.
 pub fn check(cluster: &PgCluster, request: &VerbEnvironment) -> Result<Vec<PgFinding>> {
     if !cluster.is_set_up() {
         return Ok([vec![PgFinding::NotSetUp(cluster.id())], preflight::files(cluster, request.is_home)].concat());

@@ -11,6 +11,7 @@ use crate::postgresql::session::SqlSession;
 use crate::postgresql::settings::{self, STANDBY_NAMES};
 use std::path::PathBuf;
 
+/// The oldest supported major version.
 pub const OLDEST_VERSION: u32 = 13;
 const PROGRAMS: [&str; 6] = ["postgres", "pg_basebackup", "pg_controldata", "pg_rewind", "pg_waldump", "psql"];
 
@@ -46,8 +47,12 @@ pub fn files(cluster: &PgCluster, keeps_data: bool) -> Vec<PgFinding> {
     findings
 }
 
+/// Reports a configuration that the server cannot parse. Needs complete data.
 pub fn syntax(cluster: &PgCluster) -> Option<PgFinding> {
-    let error = cluster.value_at_start("port").err().filter(|_| cluster.has_complete_data())?;
+    let error = cluster.value_at_start("port").err()?;
+    if !cluster.has_complete_data() {
+        return None;
+    }
     Some(PgFinding::InvalidConfiguration(error.to_string()))
 }
 

@@ -48,6 +48,7 @@ impl LibraryPath {
     }
 }
 
+/// Compares this node's software, such as preloaded libraries, with the primary's.
 pub fn differences(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession) -> Result<Vec<PgFinding>> {
     let ours = preloaded(local)?;
     let missing = preloaded(primary)?.into_iter().filter(|name| !ours.contains(name));

@@ -12,6 +12,7 @@ pub use syntax::{assignment, quote};
 /// Precedes a line that the driver has commented out.
 const DISABLED: &str = "# disabled by Systole: ";
 
+/// A line of a configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct ConfLocation {
     pub file: PathBuf,
@@ -35,6 +36,7 @@ impl fmt::Display for ConfLocation {
     }
 }
 
+/// One assignment, and where it is made.
 #[derive(Debug, Clone)]
 pub struct ConfEntry {
     pub name: String,
@@ -42,6 +44,7 @@ pub struct ConfEntry {
     pub place: ConfLocation,
 }
 
+/// The settings in a tree of configuration files.
 #[derive(Debug, Default)]
 pub struct PgConfiguration {
     pub entries: Vec<ConfEntry>,
@@ -53,6 +56,7 @@ pub struct PgConfiguration {
 }
 
 impl PgConfiguration {
+    /// Reads `roots` in order, following their includes.
     pub fn read(roots: &[PathBuf], planned: Option<(PathBuf, String)>) -> PgConfiguration {
         let mut configuration = PgConfiguration { planned, ..PgConfiguration::default() };
         roots.iter().for_each(|root| configuration.include(root));
@@ -64,10 +68,12 @@ impl PgConfiguration {
         self.entries.iter().rfind(|entry| entry.name == name)
     }
 
+    /// Returns the effective value, if a file sets one.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.entry(name).map(|entry| entry.value.as_str())
     }
 
+    /// Returns the value if it is an integer without a unit.
     pub fn number(&self, name: &str) -> Option<u64> {
         self.get(name)?.trim().parse().ok()
     }

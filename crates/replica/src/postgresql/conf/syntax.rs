@@ -26,6 +26,7 @@ pub fn assignment(line: &str) -> Option<(&str, String)> {
     }
 }
 
+/// Quotes and escapes a value for `postgresql.conf`.
 pub fn quote(value: &str) -> String {
     format!("'{}'", value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n"))
 }

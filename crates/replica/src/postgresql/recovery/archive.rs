@@ -16,6 +16,7 @@ use crate::postgresql::wal::Wal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+/// The verb that archives the spool in the background.
 pub const JOB: &str = "archive";
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
@@ -31,6 +32,7 @@ fn status_file(wal_file: &Path, status: &str) -> PathBuf {
     files::parent(wal_file).join("archive_status").join(files::name(wal_file)).with_added_extension(status)
 }
 
+/// Whether the running server's latest attempt to archive failed.
 pub fn is_failing(session: &SqlSession) -> Result<bool> {
     session.value(
         "SELECT (current_setting('archive_mode') <> 'off'
@@ -38,6 +40,7 @@ pub fn is_failing(session: &SqlSession) -> Result<bool> {
     )
 }
 
+/// Reports spooled WAL that could not be archived.
 pub fn gap(cluster: &PgCluster) -> Option<PgFinding> {
     spool(cluster).join(ERROR).exists().then(|| PgFinding::ArchiveGap(spool(cluster)))
 }
@@ -79,6 +82,7 @@ pub fn resume(cluster: &PgCluster) -> Result<()> {
     Ok(())
 }
 
+/// Passes the spooled WAL to `archive_command`.
 pub fn drain(cluster: &PgCluster) -> Result<()> {
     let _lock = as_root(|| files::lock(&cluster.runtime_file("archive.lock")))?;
     let template = SqlSession::local(cluster, PATIENT)?.setting("archive_command")?;

@@ -59,6 +59,7 @@ pub struct Backup<'a> {
 }
 
 impl<'a> Backup<'a> {
+    /// Takes a base backup of the peer, including its tablespaces.
     pub fn take(cluster: &'a PgCluster, peer: &PeerServer, fate: OldData) -> Result<Backup<'a>> {
         let tablespaces = peer.session.rows(&format!(
             "SELECT oid::text, location, 'PG_{}_' || catalog_version_no AS subdirectory

@@ -10,6 +10,7 @@ use crate::postgresql::peer::PeerServer;
 use crate::postgresql::session::SqlSession;
 use crate::postgresql::wal::{Lsn, TimelineHistory, Wal};
 
+/// How the local WAL relates to the primary's.
 #[derive(Debug)]
 pub struct WalComparison {
     pub relation: LogRelation,
@@ -31,6 +32,7 @@ pub fn digests(session: &SqlSession, wal: &Wal, end: Lsn) -> Result<Vec<String>>
 }
 
 impl WalComparison {
+    /// Compares the local WAL up to `end` with the peer's.
     pub fn make(local: &SqlSession, control: &ControlFile, end: Lsn, peer: &PeerServer) -> Result<WalComparison> {
         let history = control.wal.history(end)?;
         if control.identity != peer.identity {

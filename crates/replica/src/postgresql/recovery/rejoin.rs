@@ -34,6 +34,7 @@ const REPLACE_INTERVAL: Duration = Duration::from_secs(3600);
 /// The number of discarded WAL tails that are kept.
 const TAILS: usize = 3;
 
+/// Makes the next rejoin take a base backup. Refused on a primary.
 pub fn request_rebuild(cluster: &PgCluster) -> Result<()> {
     if primary::is_in_production(cluster).unwrap_or(false) {
         return Err(Error::IsPrimary);
@@ -45,6 +46,7 @@ pub fn request_rebuild(cluster: &PgCluster) -> Result<()> {
     }
 }
 
+/// Makes this server a replica of the peer, rewinding or rebuilding if necessary.
 pub fn rejoin(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let _lock = cluster.lock()?;
     let is_intact = cluster.has_complete_data() && !cluster.data.has(DataMarker::RebuildRequested);
@@ -195,6 +197,7 @@ fn follow_rewound(cluster: &PgCluster, peer: &PeerServer) -> Result<Option<OldDa
     }
 }
 
+/// Starts replication from the peer.
 pub fn follow(cluster: &PgCluster, peer: &PeerServer) -> Result<()> {
     protocol::step(format_args!("connecting to {}", peer.name));
     // A rewind or a base backup brings the primary's postgresql.auto.conf.

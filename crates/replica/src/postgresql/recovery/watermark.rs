@@ -13,10 +13,12 @@ use crate::postgresql::wal::{Lsn, Wal};
 const FILE: &str = "reached";
 const IDENTITY: &str = "identity";
 
+/// Returns the recorded WAL position, if there is one.
 pub fn read(cluster: &PgCluster) -> Option<Lsn> {
     Lsn::parse(&files::read_text(cluster.runtime_file(FILE)).ok()?)
 }
 
+/// Records how far the WAL was flushed. Errors are not returned.
 pub fn raise(cluster: &PgCluster, flushed: Lsn) {
     if !cluster.runtime_file(IDENTITY).exists()
         && let Ok(control) = ControlFile::read(cluster)
@@ -29,6 +31,7 @@ pub fn raise(cluster: &PgCluster, flushed: Lsn) {
     }
 }
 
+/// Forgets the position and the database that it belongs to.
 pub fn clear(cluster: &PgCluster) -> Result<()> {
     Ok(as_root(|| [FILE, IDENTITY].iter().try_for_each(|name| files::remove(&cluster.runtime_file(name))))?)
 }
