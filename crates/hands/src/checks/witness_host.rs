@@ -70,7 +70,7 @@ pub async fn find(configuration: &Configuration, peer_addresses: Vec<IpAddr>) ->
     }
     let (WitnessConfig::Store(StoreLocation::Etcd(etcd)), false) = (witness, hosts.is_empty()) else { return None };
     let down = EtcdStore::new(etcd, &configuration.directory).members_down().await?;
-    // Without any member the store itself fails, and that is reported.
+    // If every member is down, the failure of the witness store is already reported.
     if !down.contains(&false) {
         return None;
     }

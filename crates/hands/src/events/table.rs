@@ -276,7 +276,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
              host."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     Event::ArpProbe { wire: ArpProbeResult::Answered { address, by, .. }, held: false, .. } =>
-        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`)."
+        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`). That \
+            setting in ha.cf only logs address conflicts."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     AddressConflict { address, by, over: false } =>
         log Crit "{by} also answers for {address}, which is ours: remove the address from that host."

@@ -160,7 +160,7 @@ impl EventBatch {
         self.events.iter().find(|one| one.ends(trouble))
     }
 
-    /// Did a start of that group fail here?
+    /// Returns true if the batch contains a failure of this group.
     pub fn failed_to_start(&self, key: &str) -> bool {
         self.events
             .iter()

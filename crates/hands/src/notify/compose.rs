@@ -58,10 +58,12 @@ impl Notification {
     }
 }
 
-/// Cuts the text of a notice to `most` bytes. Its longest lists lose lines from the middle, so cause and outcome stay.
+/// Shortens a notification to a limit in bytes. Its longest lists lose lines from the middle, so cause and outcome
+/// stay.
 pub fn shortened(text: &str, most: usize) -> String {
     let written = |(lines, cut): &(Vec<&str>, usize)| {
-        let (mut lines, gap) = (lines.clone(), format!("  ({cut} lines left out)"));
+        let gap = format!("  ({cut} lines left out)");
+        let mut lines = lines.clone();
         if *cut > 0 {
             lines.insert(lines.len() / 2 + 1, &gap);
         }

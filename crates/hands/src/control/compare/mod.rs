@@ -12,7 +12,7 @@ use std::time::Duration;
 use systole_config::{Configuration, common_lines, former_common_lines};
 use systole_host::rate_limit::SlidingWindow;
 use systole_protocol::bridge::ToHeart;
-use systole_protocol::{ConfigComparison, NodeConfigLines as Told, NodeHistory};
+use systole_protocol::{ConfigComparison, NodeConfigLines, NodeHistory};
 use systole_sys::wait::wall_ms;
 use systole_types::status::NodeStatus;
 use systole_types::{MessageBody, NodeName, NodeState};
@@ -115,10 +115,13 @@ impl PeerExchange {
 
     /// Selects the lines that match `digest` for future responses.
     pub fn answer_by(&self, digest: u32) {
-        self.former.iter().for_each(|former| former.in_use.store(former.digest == digest, Ordering::Relaxed));
+        if let Some(former) = &self.former {
+            former.in_use.store(former.digest == digest, Ordering::Relaxed);
+        }
     }
 
-    /// The lines of a peer, with our times in the place of those that version 0.2 derives from the same files.
+    /// Normalises a peer's lines. Version 0.2 derives other timeouts from the same files, which must not show as a
+    /// difference.
     fn as_read_here(&self, theirs: Vec<String>) -> Vec<String> {
         let pairs = self.former.iter().flat_map(|former| former.lines.iter().zip(&self.lines));
         let changed: BTreeMap<&String, &String> = pairs.filter(|(former, ours)| former != ours).collect();
@@ -183,12 +186,12 @@ impl PeerExchange {
     /// Fetches the configuration lines of each peer in turn.
     pub async fn fetch_configurations(&self) -> ConfigComparison {
         let _alone = self.asking.lock().await;
-        let mut nodes = BTreeMap::from([(self.me.clone(), Told::Lines(self.lines.clone()))]);
+        let mut nodes = BTreeMap::from([(self.me.clone(), NodeConfigLines::Lines(self.lines.clone()))]);
         for node in &self.others {
             let told = self.fetch(node, 0).await.and_then(|(text, _)| parse_response(node, &text));
             let told = told.map_or_else(
-                |why| Told::Unknown { why: why.to_string() },
-                |lines| Told::Lines(self.as_read_here(lines)),
+                |why| NodeConfigLines::Unknown { why: why.to_string() },
+                |lines| NodeConfigLines::Lines(self.as_read_here(lines)),
             );
             nodes.insert(node.clone(), told);
         }

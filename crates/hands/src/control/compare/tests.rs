@@ -66,9 +66,9 @@ async fn a_clock_that_is_an_hour_off_is_a_finding_until_it_is_set() {
     }
 }
 
-fn lines(told: Option<&Told>) -> usize {
+fn lines(told: Option<&NodeConfigLines>) -> usize {
     match told {
-        Some(Told::Lines(lines)) => lines.len(),
+        Some(NodeConfigLines::Lines(lines)) => lines.len(),
         other => panic!("{other:?}"),
     }
 }
@@ -107,7 +107,7 @@ async fn silent_peer_is_reported_and_unsolicited_response_is_ignored() {
     alpha.receive(NodeName::new("beta").unwrap(), recorded);
     let compared = asked.await;
     match &compared.nodes[&NodeName::new("beta").unwrap()] {
-        Told::Unknown { why } => assert!(why.starts_with("beta does not answer"), "{why}"),
+        NodeConfigLines::Unknown { why } => assert!(why.starts_with("beta does not answer"), "{why}"),
         other => panic!("{other:?}"),
     }
 }

@@ -236,6 +236,7 @@ fn differences(
 pub(super) mod tests_only {
     use super::*;
 
+    /// Returns the human-readable plan for the described situation.
     pub fn situation(paths: &Paths, words: &str) -> Result<String> {
         super::situation(&stage(paths, words)?, words, RehearsalFormat::Human)
     }
