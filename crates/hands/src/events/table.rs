@@ -145,7 +145,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
     StoreRolledBack { from, to } =>
         log Warn "The witness has lost writes: its sequence number went back from {from} to {to}. Systole is \
              repairing it."
-        tell Problem "the witness has lost writes, possibly through a restore from a backup; Systole is repairing it";
+        tell Problem "the witness has lost writes (quorum records, not service data), possibly through a restore from \
+            a backup; Systole is repairing it";
     Event::Safeguard { check } if check.is_healthy(), subject = &check.subject =>
         log Info "Failover is ready again: {subject} works."
         tell Detail "{subject} works again";
@@ -275,7 +276,8 @@ table! { TemplateValues { me, pid, key, name, line, foreign, because, cause } =>
              host."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     Event::ArpProbe { wire: ArpProbeResult::Answered { address, by, .. }, held: false, .. } =>
-        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`)."
+        log Warn "The machine {by} answers for {address} of {key} (starting anyway, because of `probe warn`). That \
+            setting in ha.cf only logs address conflicts."
         tell Detail "host {by} answers for {address}, a service address of {name}";
     AddressConflict { address, by, over: false } =>
         log Crit "{by} also answers for {address}, which is ours: remove the address from that host."

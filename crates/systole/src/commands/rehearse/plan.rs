@@ -236,10 +236,12 @@ fn differences(
 pub(super) mod tests_only {
     use super::*;
 
+    /// Returns the human-readable plan for the described situation.
     pub fn situation(paths: &Paths, words: &str) -> Result<String> {
         super::situation(&stage(paths, words)?, words, RehearsalFormat::Human)
     }
 
+    /// Returns the human-readable plan for changing to the configuration in `directory`.
     pub fn change(paths: &Paths, directory: &std::path::Path) -> Result<String> {
         super::change(&stage(paths, "")?, directory, paths, RehearsalFormat::Human)
     }
