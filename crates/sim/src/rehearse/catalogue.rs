@@ -108,7 +108,7 @@ impl CatalogueBuilder<'_> {
         let nodes = 0..self.plan.count();
         if lan {
             let acts = nodes.clone().map(|node| trouble(LastingFault::Carrier { node, link })).collect();
-            let what = format!("the switch of {medium} fails and all nodes lose carrier");
+            let what = format!("the switch of {medium} fails and the link goes down on all nodes");
             self.add(IncidentKind::Path, format!("switch {medium}"), what, acts, None);
             for node in nodes.clone() {
                 let what = format!("the cable of {medium} is unplugged on {}", self.name(node));
@@ -181,7 +181,7 @@ impl CatalogueBuilder<'_> {
         for (group, node) in groups.into_iter().flat_map(|group| (0..self.plan.count()).map(move |node| (group, node)))
         {
             let what = format!(
-                "the application that {} follows moves its leader to {}",
+                "{} must run where its application is the leader, and {} becomes the leader",
                 self.plan.groups()[group].label(),
                 self.name(node)
             );
@@ -198,14 +198,17 @@ impl CatalogueBuilder<'_> {
             self.one(IncidentKind::Split, trouble(LastingFault::Pair { one, other }), what, None);
         }
         for node in 0..self.plan.count() {
-            let what = format!("{} is cut off from both other quorum members, but clients reach it", self.name(node));
+            let what = format!(
+                "{} cannot reach the other two voters (nodes or witness), but clients still reach it",
+                self.name(node)
+            );
             self.one(IncidentKind::Split, trouble(LastingFault::Alone { node }), what, None);
         }
         let acts = (0..self.plan.count()).map(|node| trouble(LastingFault::Alone { node })).collect();
         self.add(
             IncidentKind::Split,
             "all apart".into(),
-            "all three quorum members are cut off from each other".into(),
+            "none of the three voters (nodes or witness) can reach another".into(),
             acts,
             None,
         );
@@ -272,7 +275,7 @@ impl CatalogueBuilder<'_> {
             self.one(
                 IncidentKind::Other,
                 on(SimAgentFault::Hangs),
-                format!("the resource agents of {label} hang on {name}"),
+                format!("the start and stop scripts of {label} hang on {name}"),
                 None,
             );
         }

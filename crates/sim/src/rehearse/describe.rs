@@ -22,8 +22,8 @@ pub fn describe_outcome(plan: &ClusterPlan, course: &GroupOutcome) -> String {
     };
     match course.after {
         _ if course.cleanup => words.push_str("; then needs `systole cleanup`"),
-        GroupLocation::Nowhere => words.push_str("; down after the fix"),
-        GroupLocation::Doubled(_) => words.push_str("; split brain after the fix"),
+        GroupLocation::Nowhere => words.push_str("; down even after the fault is fixed"),
+        GroupLocation::Doubled(_) => words.push_str("; split brain even after the fault is fixed"),
         GroupLocation::On(node) => match course.lasting {
             GroupLocation::On(lasting) if lasting == node => {}
             GroupLocation::On(_) if course.before == course.after => {

@@ -333,8 +333,8 @@ impl SimWorld {
             // A node without any carrier must assume that it is the one that is cut off.
             let isolated = self.is_isolated(index);
             let young = self.oracle.last_heard(index, other).is_none() && self.is_young(index);
-            // If no probe reaches a machine and its cable goes dead at the same moment, nobody can tell that from a power
-            // cut.
+            // A machine that answers no probe, and whose cable loses its signal at the same moment, looks like one that
+            // lost power.
             let heard_own = self.oracle.last_heard_own(index, other);
             let none = |host_probe| matches!(host_probe, HostCheckResult::None { .. });
             let in_vain = self.oracle.watches[index].host_probes_since(other, heard_own).any(none)

@@ -111,6 +111,7 @@ pub struct SimWorld {
     pub(crate) keys: Arc<KeyRing>,
     pub(crate) wrong_keys: Arc<KeyRing>,
     pub(crate) reader: DecodeCache,
+    /// Counts the repairs of all faults. The scheduled end of a fault from before a repair is ignored.
     pub(crate) era: u64,
     pub(crate) periodic_faults: Vec<PeriodicFault>,
     pub(crate) rhythms_begun: u64,
@@ -263,7 +264,7 @@ impl SimWorld {
         self.trace_line(false, text);
     }
 
-    /// Adds a line to the trace like `tell`, and says whether it is routine.
+    /// Adds a line to the trace like `trace`. A routine line is left out of a shortened trace.
     pub(crate) fn trace_line(&mut self, routine: bool, text: impl FnOnce(&SimWorld) -> String) {
         if self.trace.is_some() {
             let text = format!("{:>9.3} s  {}", self.now as f64 / SECOND as f64, text(self));

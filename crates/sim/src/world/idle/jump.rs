@@ -8,7 +8,8 @@ use std::sync::Arc;
 use systole_core::Cluster;
 use systole_types::{Input, Message, MessageBody, Output};
 
-/// A renewed number above this is a moment. Counters and sequence numbers are below it.
+/// A number that changes with every heartbeat is a timestamp if it is above this, and otherwise a counter or sequence
+/// number.
 const MOMENT_MIN: u64 = 1 << 32;
 /// A renewed sequence number is at most this far behind the heartbeat that was the newest at the baseline.
 const SEQUENCE_LAG: u64 = 256;
@@ -46,7 +47,8 @@ pub(super) struct Shift<'a> {
 impl Baseline {
     /// `None` if a core cannot be snapshotted.
     pub(super) fn of(world: &mut SimWorld) -> Option<Baseline> {
-        // A duplicate frame is noted without running the rules, so what they derive may be out of date.
+        // A core does not evaluate its rules for a duplicate frame. A tick brings its state up to date before the
+        // snapshot.
         for node in 0..world.nodes.len() {
             if world.nodes[node].runs() {
                 world.input(node, Input::Tick);
@@ -54,7 +56,7 @@ impl Baseline {
         }
         let state = |(node, machine): (usize, &SimNode)| {
             let Some(NodeLogic::Systole(core)) = &machine.core else { return None };
-            // The first moments of a clock could be taken for counters.
+            // Just after a clock starts, its timestamps are small enough to be mistaken for counters.
             if machine.clock.shows(world.now).0 <= MOMENT_MIN + 8 * world.keepalive_ns() {
                 return None;
             }
@@ -77,7 +79,9 @@ impl Shift<'_> {
 
     /// Advances the sequence numbers of a message in flight.
     pub(super) fn message(self, message: &mut Message) {
-        message.sequence.iter_mut().for_each(|number| number.0 = self.sequence(number.0, 0));
+        if let Some(number) = &mut message.sequence {
+            number.0 = self.sequence(number.0, 0);
+        }
         if let MessageBody::Status { beat: Some(beat), .. } = &mut message.body {
             Arc::make_mut(beat).acks.iter_mut().for_each(|peer| peer.sequence.0 = self.sequence(peer.sequence.0, 0));
         }
@@ -88,7 +92,10 @@ impl SimWorld {
     /// Jumps by `longest` keepalives, or as far as the timers of the cores allow. Returns the keepalives skipped, or `None` if the
     /// cores have changed since the baseline.
     pub(super) fn jump(&mut self, baseline: &Baseline, longest: u64) -> Option<u64> {
-        let current = Baseline::of(self).filter(|_| self.idle.changed_at < baseline.at)?;
+        let current = Baseline::of(self)?;
+        if self.idle.changed_at >= baseline.at {
+            return None;
+        }
         let cores = || baseline.cores.iter().zip(&current.cores);
         if !cores().all(|(before, now)| now.snapshot.has_shape_of(&before.snapshot)) {
             return None;
@@ -99,7 +106,7 @@ impl SimWorld {
             first: before.newest_beat,
             last: now.newest_beat,
         };
-        let sequences: Vec<SequenceRange> = cores().filter(|_| !buffers).map(range).collect();
+        let sequences: Vec<SequenceRange> = if buffers { Vec::new() } else { cores().map(range).collect() };
         let keepalive = self.keepalive_ns();
         let observed = self.now - baseline.at;
         let shift = |keepalives: u64| Shift { span: keepalives * keepalive, observed, sequences: &sequences };
@@ -150,7 +157,8 @@ impl SimWorld {
                 };
             }
         }
-        // Older entries stay: a peer that no longer hears this node keeps naming one of them.
+        // Older log entries are not shifted, because a peer that is cut off from this node keeps acknowledging one of
+        // them.
         let recent = clock.shows((self.now - shift.observed).saturating_sub(self.keepalive_ns())).0;
         for number in &mut snapshot.log.numbers {
             *number = if *number >= recent { number.saturating_add(to - from) } else { shift.sequence(*number, 0) };

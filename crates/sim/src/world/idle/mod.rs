@@ -18,7 +18,7 @@ use systole_types::{Beat, Input, Message, MessageBody, NetworkRequest, NetworkRe
 const LAN_LATENCY: u64 = MS;
 /// A jump costs as much as simulating this many keepalives.
 const JUMP_COST: u64 = 10;
-/// A jump of this length pays at any keepalive, since probes and urgent heartbeats have periods of their own.
+/// A jump of this length saves work at any keepalive, because probes and urgent heartbeats have their own periods.
 const LONG_JUMP: u64 = 5 * SECOND;
 /// Rounds after which replication has reacted to a change: a verb runs, a write is committed, the result is reported.
 const REPLICATION_ROUNDS: u32 = 3;
@@ -95,7 +95,8 @@ impl IdleTracker {
     pub(crate) fn note_output(&mut self, output: &Output, before: Option<&Message>, now: u64) {
         match output {
             Output::Send(message) if before.is_some_and(|before| repeats(message, before)) => {}
-            // If this was the timer, the result of the probe decides whether anything has changed.
+            // The pending timer may have been that of this ARP probe. Its result then shows whether anything has
+            // changed.
             Output::Question(NetworkRequest::Probe { .. }) => self.timer_pending = false,
             Output::PersistGaps { .. } => {}
             _ => self.note_change(now),

@@ -42,12 +42,12 @@ impl SimWorld {
         self.queue.iter().filter(|(_, what)| on_lan(what)).map(|(at, _)| at).min()
     }
 
-    /// `since`: the time of the baseline.
+    /// Decides what a jump does to a pending event. `since` is the time of the baseline.
     fn treatment(&mut self, happening: &ScheduledEvent, since: u64) -> Treatment {
         let repeats_if = |idle: bool, period: u64| if idle { Treatment::Repeats(period) } else { Treatment::Limits };
         let moves_if = |idle: bool| if idle { Treatment::Moves } else { Treatment::Limits };
         match happening {
-            // A frozen machine is checked again and again until it runs, and that limits the jump.
+            // A frozen node's events are postponed anyway. The end of the freeze already limits the jump.
             _ if self.held_up(happening).is_some() => Treatment::Repeats(1),
             ScheduledEvent::Arrive { parcel, .. } => moves_if(matches!(parcel, InFlightFrame::Letter(..))),
             ScheduledEvent::Witness { traffic, .. } => {
@@ -105,7 +105,9 @@ impl SimWorld {
                 }
             }
             ScheduledEvent::ArpProbe(round) => {
-                round.answer.iter_mut().for_each(|(at, _)| *at += shift.span);
+                if let Some((at, _)) = &mut round.answer {
+                    *at += shift.span;
+                }
                 self.nodes[round.node].resources[round.group].asked_until += shift.span;
             }
             _ => {}
