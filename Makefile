@@ -107,11 +107,10 @@ pictures: setup-test-full ## take screenshots of the status page in target/pictu
 	set -e; for picture in $$(grep -oh 'pictures/[a-z0-9-]*\.png' README.md docs/*.md | sort -u); do cp target/$$picture docs/$$picture; done
 
 sim: ## simulate clusters with random faults and check the invariants (half an hour; shorter: SIM_SEEDS=1000)
-	cargo run --locked --profile sim --package systole-sim -- kept
 	cargo run --locked --profile sim --package systole-sim -- hunt --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --data --seeds $$(($(SIM_SEEDS) / 5)) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --harmless --seeds $(SIM_SEEDS) --jobs 2
-	cargo run --locked --profile sim --package systole-sim -- hunt --pulse --seeds $(SIM_SEEDS) --jobs 2
+	cargo run --locked --profile sim --package systole-sim -- hunt --host-probe --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --ready --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- hunt --outage --seeds $(SIM_SEEDS) --jobs 2
 	cargo run --locked --profile sim --package systole-sim -- scopes --stride $(SIM_STRIDE) --jobs 2

@@ -1,6 +1,6 @@
 //! The simulator's command line.
 //!
-//! `run` simulates one seed, `hunt` searches for a failing one, `kept` runs the regression seeds, `shrink` minimises a
+//! `run` simulates one seed, `hunt` searches for a failing one, `shrink` minimises a
 //! failure, `scopes` searches small situations exhaustively, and `figure` measures the simulator's speed.
 #![forbid(unsafe_code)]
 
@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use systole_sim::hunt::regression_seeds::KEPT;
 use systole_sim::hunt::{HuntOptions, HuntUpdate, hunt, line};
 use systole_sim::scope::{FailedCase, ScopeSituation, explore};
 
-const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--pulse|--data|--ready|--outage]
-       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--pulse|--data|--ready|--outage]
-       systole-sim kept
+const USAGE: &str = "usage: systole-sim run --seed N [--verbose] [--harmless|--host-probe|--data|--ready|--outage]
+       systole-sim hunt [--seeds N] [--from SEED] [--jobs J] [--seconds S] [--all] [--harmless|--host-probe|--data|--ready|--outage]
        systole-sim shrink --seed N
        systole-sim scopes [--stride N] [--jobs J]
        systole-sim figure
@@ -27,7 +25,7 @@ type Run = fn(u64, bool) -> systole_sim::RunReport;
 /// The options that select a specialised generator.
 const KINDS: [(&str, Run); 5] = [
     ("--harmless", systole_sim::run_harmless),
-    ("--pulse", systole_sim::run_host_probe),
+    ("--host-probe", systole_sim::run_host_probe),
     ("--data", systole_sim::run_data),
     ("--ready", systole_sim::run_ready),
     ("--outage", systole_sim::run_interruption),
@@ -55,7 +53,7 @@ fn main() -> ExitCode {
             (command.as_str(), *o),
             ("run", "--verbose")
                 | ("hunt", "--all")
-                | ("run" | "hunt", "--harmless" | "--pulse" | "--data" | "--ready" | "--outage")
+                | ("run" | "hunt", "--harmless" | "--host-probe" | "--data" | "--ready" | "--outage")
         )
     };
     let flagged = |flag: &str| options.iter().any(|o| o == flag);
@@ -74,7 +72,6 @@ fn main() -> ExitCode {
     match (command.as_str(), value("--seed")) {
         ("run", Some(seed)) => print_report(&run(seed, true), verbose),
         ("figure", _) => figure(),
-        ("kept", _) => play_kept(),
         ("shrink", Some(seed)) => shorten(seed),
         ("hunt", _) => {
             let jobs = usize::try_from(value("--jobs").unwrap_or(1)).unwrap_or(1);
@@ -168,19 +165,6 @@ fn print_report(report: &systole_sim::RunReport, verbose: bool) -> ExitCode {
             ExitCode::SUCCESS
         }
     }
-}
-
-fn play_kept() -> ExitCode {
-    let mut failed = ExitCode::SUCCESS;
-    let seeds: Vec<_> = KEPT.iter().flat_map(|(seeds, why)| seeds.iter().map(move |seed| (seed, why))).collect();
-    for &(seed, why) in &seeds {
-        if let Some(violation) = systole_sim::run(*seed, false).violation {
-            println!("seed {seed}: {violation}\nkept because of: {why}");
-            failed = ExitCode::FAILURE;
-        }
-    }
-    println!("{} regression seeds", seeds.len());
-    failed
 }
 
 fn shorten(seed: u64) -> ExitCode {

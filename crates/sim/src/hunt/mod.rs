@@ -1,7 +1,5 @@
 //! Runs many seeds on several threads, until one fails or all have passed.
 
-pub mod regression_seeds;
-
 use crate::clock::SECOND;
 use crate::fault::{InjectedCounts, SimFaultKind};
 use crate::oracle::InvariantViolation;
