@@ -110,9 +110,7 @@ impl<M> LabPair<M> {
             if wiring.copied
                 && let Some(program) = &mut program
             {
-                let copy = lab.directory().join(format!("systole-of-{name}"));
-                std::fs::copy(&program, &copy).with_context(|| format!("cannot copy {}", program.display()))?;
-                *program = copy;
+                *program = copy_executables(program, &lab.directory().join(format!("programs-of-{name}")))?;
             }
             let address = format!("{}/24", side.of(NODE_ADDRESSES));
             let serial = wiring.serial.then(|| serial.clone());
@@ -204,4 +202,18 @@ impl<M: Logs> LabPair<M> {
     pub fn first_page(&self, who: &str, from: Instant) -> Result<Instant> {
         self.until(&format!("a response from {who}"), |pair| Ok(pair.prober.look(|seen| seen.first(from, who))))
     }
+}
+
+/// Copies the program into a new directory, with the daemon's executable if one is beside it. Returns the copy.
+fn copy_executables(program: &Path, directory: &Path) -> Result<std::path::PathBuf> {
+    std::fs::create_dir(directory).with_context(|| format!("cannot create {}", directory.display()))?;
+    let copy = |source: &Path, name| {
+        std::fs::copy(source, directory.join(name)).with_context(|| format!("cannot copy {}", source.display()))
+    };
+    copy(program, "systole")?;
+    let daemon = program.with_file_name("systoled");
+    if daemon.is_file() {
+        copy(&daemon, "systoled")?;
+    }
+    Ok(directory.join("systole"))
 }
