@@ -266,7 +266,7 @@ impl Cluster {
 
     /// Returns the sequence number of the newest heartbeat sent.
     ///
-    /// An older heartbeat in [`Output::Say`] is a retransmission, and must not replace the newest one in a send queue.
+    /// An older heartbeat in [`Output::Send`] is a retransmission, and must not replace the newest one in a send queue.
     pub fn newest_beat(&self) -> Sequence {
         self.sender.newest_beat
     }

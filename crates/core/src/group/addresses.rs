@@ -50,7 +50,7 @@ impl Cluster {
     ///
     /// Without carrier, a peer may take the addresses while a slow service is still stopping, and the carrier may then
     /// return.
-    pub(crate) fn reconcile_addresses(&mut self, index: usize) {
+    pub(super) fn reconcile_addresses(&mut self, index: usize) {
         let group = &self.groups[index].settings;
         let elsewhere = self.peers.values().any(|p| p.claim(group.id).is_some_and(|c| c.state.runs()));
         if elsewhere || group.interfaces.iter().any(|interface| self.network.lacks_carrier(interface)) {

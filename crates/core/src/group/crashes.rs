@@ -33,7 +33,7 @@ impl CrashHistory {
     }
 
     /// Returns whether a crash of `node` is on record.
-    pub(crate) fn knows(&self, node: &NodeName) -> bool {
+    pub(super) fn knows(&self, node: &NodeName) -> bool {
         self.0.contains_key(node)
     }
 
@@ -45,7 +45,7 @@ impl CrashHistory {
 
     /// Returns whether other nodes should be preferred over `node`. That applies from its second recent crash, or with
     /// `auto_failback off` from the first, so that the group does not move back by itself.
-    pub(crate) fn hold_down(&self, node: &NodeName, failback: Failback, stable: Duration, now: Moment) -> bool {
+    pub(super) fn hold_down(&self, node: &NodeName, failback: Failback, stable: Duration, now: Moment) -> bool {
         let enough = if failback == Failback::Off { 1 } else { 2 };
         self.recent_count(node, stable, now) >= enough
     }

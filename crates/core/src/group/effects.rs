@@ -5,7 +5,6 @@ use crate::group::GroupStep;
 use crate::group::safety::SafeToTake;
 use crate::node::progress;
 use crate::peer::{Peer, PeerPresence};
-use crate::replica::LocalReplica;
 use systole_types::api::decision::{GroupDecision, SilenceTimeline};
 use systole_types::api::job::{GroupCondition, Job, JobId, JobKind};
 use systole_types::api::output::{Event, GroupChange, Output};
@@ -48,7 +47,9 @@ impl Cluster {
         self.peers.values_mut().for_each(|peer| peer.fencing.lose_hands());
         for group in &mut self.groups {
             group.job = None;
-            group.replica.iter_mut().for_each(LocalReplica::lose_hands);
+            if let Some(replica) = &mut group.replica {
+                replica.lose_hands();
+            }
             group.warm.forget();
             group.following = Default::default();
             group.arp.lose_round();

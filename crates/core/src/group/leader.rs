@@ -26,7 +26,7 @@ pub(crate) struct LeaderCheckState {
 
 impl ManagedGroup {
     /// Returns whether this node must not take the group, because it is not known to be the leader.
-    pub(crate) fn lacks_lead(&self) -> bool {
+    pub(super) fn lacks_lead(&self) -> bool {
         let here = matches!(self.state, GroupState::Held(_) | GroupState::Found(_));
         self.settings.follows && !here && self.following.lead != LeaderState::Here
     }
@@ -38,7 +38,7 @@ impl ManagedGroup {
 
     /// Returns the check's response if the group must leave this node. `another` means that a peer leads and can take
     /// over. An unclear result alone never moves the group.
-    pub(crate) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
+    pub(super) fn loses_lead(&self, another: bool, clock: &CoreClock) -> Option<String> {
         let goes = match self.following.lead {
             LeaderState::Here => false,
             LeaderState::NotHere => another || clock.due(self.following.since + NOT_LEADER_GRACE),

@@ -21,7 +21,7 @@ enum LeftoverAction {
 
 impl Cluster {
     /// Adopts or stops a leftover group once that can be decided. Returns true if its state changed.
-    pub(crate) fn reconcile_leftover(&mut self, index: usize) -> bool {
+    pub(super) fn reconcile_leftover(&mut self, index: usize) -> bool {
         if self.groups[index].leftover().is_none() || self.clock.stalls.draining || !self.incarnation.hands.up {
             return false;
         }
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// Returns whether a leftover group needs ARP probes, because a peer that may also run it has sent no claim for it.
-    pub(crate) fn leftover_needs_arp_probe(&self, index: usize) -> bool {
+    pub(super) fn leftover_needs_arp_probe(&self, index: usize) -> bool {
         let left =
             self.groups.get(index).is_some_and(|g| g.claim_state() == ClaimState::Stopping && g.leftover().is_some());
         left && self

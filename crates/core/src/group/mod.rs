@@ -93,7 +93,7 @@ pub(crate) struct GroupEpochs {
     /// This node's epoch while it runs the group; otherwise the highest one known.
     pub(crate) known: u64,
     /// The epoch in which this node last ran the group, or 0 if it never did.
-    pub(crate) held: u64,
+    held: u64,
     /// The highest epoch that any peer has announced.
     pub(crate) heard: u64,
     /// The epoch in which this node last gave the group up. A peer's release with this or a lower epoch is stale, and
@@ -102,7 +102,7 @@ pub(crate) struct GroupEpochs {
     /// The epoch in which this node stopped the group because it was cut off. The group returns here if no peer has
     /// started it since.
     #[serde(default)]
-    pub(crate) interrupted: Option<u64>,
+    interrupted: Option<u64>,
 }
 
 /// What this node has observed about the group on its peers.
@@ -116,7 +116,7 @@ pub(crate) struct PeerObservations {
     pub(crate) home_fit_since: Option<Moment>,
     /// A failback was still pending when this node last stopped the group.
     #[serde(default)]
-    pub(crate) owed_home: bool,
+    owed_home: bool,
     /// The last peer that reported running the group, and its epoch.
     #[serde(default)]
     pub(crate) last_active: Option<(NodeName, u64)>,
@@ -219,7 +219,7 @@ impl ManagedGroup {
     }
 
     /// Returns the sequence number of the first heartbeat that announced the current `Want` claim.
-    pub(crate) fn want_sequence(&self) -> Option<Sequence> {
+    fn want_sequence(&self) -> Option<Sequence> {
         if let GroupState::Want { said, .. } = self.state { said } else { None }
     }
 

@@ -56,7 +56,7 @@ pub(crate) fn nobody_may_take(cluster: &Cluster) -> bool {
 /// Returns the most preferred live peer that can take the group.
 pub(crate) fn successor(group: &ManagedGroup, cluster: &Cluster) -> Option<NodeName> {
     let fit = |name: &&NodeName| cluster.peers.get(*name).is_some_and(|p| p.would_take(group.settings.id));
-    group.settings.nodes.iter().find(fit).filter(|_| !nobody_may_take(cluster)).cloned()
+    if nobody_may_take(cluster) { None } else { group.settings.nodes.iter().find(fit).cloned() }
 }
 
 /// Returns whether this node would take the group if the peer `gone` failed.

@@ -265,7 +265,8 @@ impl Cluster {
         if group.explanation.refusal.replace(why.clone()).as_ref() != Some(&why)
             && group.explanation.told.should_report(why.clone(), now)
         {
-            let (group, key) = (group.settings.id, group.settings.key.clone());
+            let key = group.settings.key.clone();
+            let group = group.settings.id;
             self.emit(Event::Group { group, key, change: GroupChange::Refused, why, cause: None });
         }
     }

@@ -10,8 +10,8 @@ use systole_types::names::{Generation, NodeName, Sequence};
 use systole_types::time::Moment;
 
 /// ```text
-///              nothing runs          wish            take (*)
-///   Unlooked ---------------> Idle <------> Want --------------> Held --. a service failed:
+///              nothing runs          want            take (*)
+///   Uninspected ------------> Idle <------> Want --------------> Held --. a service failed:
 ///    |   |                    ^  ^  withdraw                    |  | ^ <-' restart
 ///    |   |            stopped |  '------- the start failed -----'  | |
 ///    |   |  something runs    |               release              | |
@@ -59,7 +59,7 @@ pub(crate) struct GroupRelease {
     pub(crate) to: Option<NodeName>,
     /// The group was released because of carrier loss. The carrier may return before a peer takes over.
     #[serde(rename = "uncabled")]
-    pub(crate) no_carrier: bool,
+    pub(super) no_carrier: bool,
 }
 
 /// The state of a group that is starting or running on this node.
@@ -84,7 +84,7 @@ pub(crate) struct ActiveGroup {
     pub(crate) deferred_failure: Option<DeferredFailure>,
     /// The progress of a split brain. Set only for groups whose failover can be cancelled.
     #[serde(default)]
-    pub(crate) conflict: Option<GroupConflict>,
+    pub(super) conflict: Option<GroupConflict>,
     #[serde(default)]
     pub(crate) suspension: Option<Suspension>,
 }
@@ -95,7 +95,7 @@ pub(crate) struct GroupConflict {
     pub(crate) since: Moment,
     pub(crate) stage: ConflictStage,
     /// In its last heartbeat that claimed the group, the peer served it while this node had the addresses too.
-    pub(crate) both_served: bool,
+    pub(super) both_served: bool,
     pub(crate) reported: bool,
 }
 
@@ -114,7 +114,7 @@ pub(crate) enum ConflictStage {
 pub(crate) struct Suspension {
     pub(crate) cause: Interruption,
     /// Our first message after the interruption, which the peer must acknowledge.
-    pub(crate) first_after: Sequence,
+    pub(super) first_after: Sequence,
     /// Without a confirmation the group is stopped at this moment.
     pub(crate) until: Moment,
 }
@@ -163,7 +163,7 @@ pub(crate) struct LeftoverState {
     /// The sequence number of our first heartbeat that reported the group.
     pub(crate) said: Option<Sequence>,
     /// Some resources still have to be started or stopped.
-    pub(crate) in_part: bool,
+    pub(super) in_part: bool,
 }
 
 impl GroupState {
@@ -244,7 +244,7 @@ impl GroupStep {
     pub(crate) fn job(kind: JobKind) -> Self {
         GroupStep { job: Some(kind), ..GroupStep::default() }
     }
-    pub(crate) fn event(change: GroupChange, why: impl Into<String>) -> Self {
+    pub(super) fn event(change: GroupChange, why: impl Into<String>) -> Self {
         GroupStep { change: Some((change, why.into())), ..GroupStep::default() }
     }
     pub(super) fn job_and_event(job: JobKind, change: GroupChange, why: impl Into<String>) -> Self {

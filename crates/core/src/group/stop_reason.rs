@@ -38,7 +38,7 @@ pub(crate) enum StopReason {
 
 impl StopReason {
     /// Returns whether this is a switchover: services and addresses still work, so clients need not notice the move.
-    pub(crate) fn is_planned(&self) -> bool {
+    pub(super) fn is_planned(&self) -> bool {
         matches!(
             self,
             StopReason::Operator | StopReason::Failback | StopReason::FewerPings { .. } | StopReason::Leaving
@@ -46,7 +46,7 @@ impl StopReason {
     }
 
     /// Returns whether a peer may already have the service addresses.
-    pub(crate) fn is_loss(&self) -> bool {
+    pub(super) fn is_loss(&self) -> bool {
         matches!(
             self,
             StopReason::AddressesExpired
@@ -77,7 +77,7 @@ impl StopReason {
         }
     }
 
-    pub(crate) fn sentence(&self, target: Option<&NodeName>) -> String {
+    pub(super) fn sentence(&self, target: Option<&NodeName>) -> String {
         let to = target.map_or_else(String::new, |n| format!("; moving to {n}"));
         match self {
             StopReason::Operator => format!("requested by an operator{to}"),

@@ -51,13 +51,13 @@ impl ManagedGroup {
     }
 
     /// Enters `Want`, which asks the peers for their consent. Nothing is started yet.
-    pub(crate) fn want(&mut self, of: Option<NodeName>, now: Moment) {
+    pub(super) fn want(&mut self, of: Option<NodeName>, now: Moment) {
         let said = self.want_sequence();
         self.enter(GroupState::Want { of, said }, now, "waiting for the other nodes to agree to a start on this node");
     }
 
     /// Withdraws the `Want` claim.
-    pub(crate) fn withdraw(&mut self, now: Moment) {
+    pub(super) fn withdraw(&mut self, now: Moment) {
         self.enter(GroupState::Idle(GroupRelease::default()), now, "this node is a standby");
     }
 
@@ -110,7 +110,7 @@ impl ManagedGroup {
     }
 
     /// Stops the group. The target node of an earlier stop is kept.
-    pub(crate) fn stop(&mut self, why: &str, now: Moment) -> GroupStep {
+    pub(super) fn stop(&mut self, why: &str, now: Moment) -> GroupStep {
         let in_order = self.has_addresses();
         let gift = self.take_release();
         self.enter(GroupState::Stopping { gift, in_order }, now, why);
@@ -118,7 +118,7 @@ impl ManagedGroup {
     }
 
     /// Undoes a start that the guard has vetoed: returns to `Want`, or to `Stopping` if a stop is in progress.
-    pub(crate) fn hold_back(&mut self, why: &str, now: Moment) {
+    pub(super) fn hold_back(&mut self, why: &str, now: Moment) {
         let stopping = self.job.is_some_and(|(_, kind)| matches!(kind, JobKind::Stop | JobKind::Yield));
         self.epochs.known = self.epochs.known.saturating_sub(1);
         let stop = GroupState::Stopping { gift: GroupRelease::default(), in_order: false };
@@ -127,12 +127,12 @@ impl ManagedGroup {
     }
 
     /// Revokes an obsolete release that was caused by carrier loss.
-    pub(crate) fn revoke_release(&mut self) {
+    pub(super) fn revoke_release(&mut self) {
         self.take_release();
     }
 
     /// Stops the group and releases it to the node `to`.
-    pub(crate) fn release(&mut self, reason: &StopReason, to: Option<NodeName>, now: Moment) -> GroupStep {
+    pub(super) fn release(&mut self, reason: &StopReason, to: Option<NodeName>, now: Moment) -> GroupStep {
         let why = reason.sentence(to.as_ref());
         let cause = Some(GroupCause::Stop { cause: reason.cause(), to: to.clone() });
         let with = if reason.is_planned() { to.clone() } else { None };
@@ -140,7 +140,8 @@ impl ManagedGroup {
         self.order = self.order.take().filter(|order| *order == MoveOrder::Here);
         // Name no target if the peer may already run the group: that release could contradict a later one in the same
         // epoch.
-        let gift = GroupRelease { to: to.filter(|_| !reason.is_loss()), no_carrier: *reason == StopReason::NoCarrier };
+        let to = if reason.is_loss() { None } else { to };
+        let gift = GroupRelease { to, no_carrier: *reason == StopReason::NoCarrier };
         let in_order = self.has_addresses() && !reason.is_loss() && !self.is_suspended();
         let was_cut_off = matches!(reason, StopReason::NoCarrier | StopReason::NoQuorum | StopReason::Interrupted);
         self.epochs.interrupted = was_cut_off.then_some(self.epochs.known);
@@ -173,14 +174,14 @@ impl ManagedGroup {
     }
 
     /// Gives the group up without a restart, because a start that seemed to succeed has not.
-    pub(crate) fn fail_start_late(&mut self, why: &str, successor: NodeName, now: Moment) -> GroupStep {
+    pub(super) fn fail_start_late(&mut self, why: &str, successor: NodeName, now: Moment) -> GroupStep {
         self.warm.forget();
         self.failures.give_up(&self.settings.retries, why, now);
         self.release(&StopReason::Failed(why.to_owned()), Some(successor), now)
     }
 
     /// Records and reports a failure during maintenance. Recovery waits until the maintenance ends.
-    pub(crate) fn leave_failed(&mut self, why: &str, now: Moment) -> GroupStep {
+    pub(super) fn leave_failed(&mut self, why: &str, now: Moment) -> GroupStep {
         match &mut self.state {
             GroupState::Held(hold) => hold.deferred_failure = Some(DeferredFailure::new(why, now)),
             GroupState::Found(leftover) => leftover.in_part = true,
@@ -216,7 +217,7 @@ impl ManagedGroup {
 
     /// Handles the result of an inspection, made when the hands process starts or because of maintenance. `untouched`
     /// means that maintenance is still on.
-    pub(crate) fn on_inspected(&mut self, condition: GroupCondition, untouched: bool, now: Moment) -> GroupStep {
+    pub(super) fn on_inspected(&mut self, condition: GroupCondition, untouched: bool, now: Moment) -> GroupStep {
         let looked = self.job.take().is_some_and(|(_, kind)| kind == JobKind::Inspect);
         match (&self.state, condition) {
             // Without a valid address lifetime the group cannot be adopted. Stop it once the maintenance ends.

@@ -19,7 +19,7 @@ impl ResourceHalves {
     pub(crate) const ALL: ResourceHalves = ResourceHalves { ours: true, theirs: true };
 
     /// Interprets a resource set in a message from this node.
-    pub(crate) fn from_own_view(hold: LegacyGroupSet) -> ResourceHalves {
+    pub(super) fn from_own_view(hold: LegacyGroupSet) -> ResourceHalves {
         match hold {
             LegacyGroupSet::None => ResourceHalves::NONE,
             LegacyGroupSet::Local => ResourceHalves::OURS,
@@ -29,7 +29,7 @@ impl ResourceHalves {
     }
 
     /// Interprets a resource set in a message from the peer.
-    pub(crate) fn from_peer_view(hold: LegacyGroupSet) -> ResourceHalves {
+    pub(super) fn from_peer_view(hold: LegacyGroupSet) -> ResourceHalves {
         ResourceHalves::from_own_view(hold).mirrored()
     }
 
@@ -38,7 +38,7 @@ impl ResourceHalves {
     }
 
     /// Converts to the protocol value from this node's point of view.
-    pub(crate) fn to_own_view(self) -> LegacyGroupSet {
+    pub(super) fn to_own_view(self) -> LegacyGroupSet {
         match (self.ours, self.theirs) {
             (false, false) => LegacyGroupSet::None,
             (true, false) => LegacyGroupSet::Local,
@@ -48,7 +48,7 @@ impl ResourceHalves {
     }
 
     /// Converts to the protocol value from the peer's point of view.
-    pub(crate) fn to_peer_view(self) -> LegacyGroupSet {
+    pub(super) fn to_peer_view(self) -> LegacyGroupSet {
         self.mirrored().to_own_view()
     }
 
@@ -60,7 +60,7 @@ impl ResourceHalves {
         ResourceHalves { ours: self.ours || other.ours, theirs: self.theirs || other.theirs }
     }
 
-    pub(crate) fn minus(self, other: ResourceHalves) -> ResourceHalves {
+    pub(super) fn minus(self, other: ResourceHalves) -> ResourceHalves {
         ResourceHalves { ours: self.ours && !other.ours, theirs: self.theirs && !other.theirs }
     }
 
@@ -69,7 +69,7 @@ impl ResourceHalves {
     }
 
     /// Whether the set contains a group. `is_ours` says whether this node is the group's home node.
-    pub(crate) fn has(self, is_ours: bool) -> bool {
+    pub(super) fn has(self, is_ours: bool) -> bool {
         if is_ours { self.ours } else { self.theirs }
     }
 }

@@ -72,7 +72,7 @@ pub(crate) struct LegacyState {
     /// The groups that the protocol assigns to this node.
     #[serde(rename = "right")]
     assigned: ResourceHalves,
-    /// The subset of `right` that the peer handed over.
+    /// The subset of `assigned` that the peer handed over.
     received: ResourceHalves,
     /// Whether this node took the peer's home groups in a failover, so that a failback is due.
     due: bool,
@@ -132,7 +132,7 @@ impl LegacyState {
     /// A restarted peer holds nothing until it reports otherwise. A peer that was declared dead and returns in the same
     /// incarnation was only partitioned, so it still holds whatever this node did not take (because its addresses kept
     /// answering ARP probes). `taken` contains the halves that this node took or that are empty.
-    pub(crate) fn observe_incarnation(&mut self, life: Option<Generation>, heal: Moment, taken: ResourceHalves) {
+    fn observe_incarnation(&mut self, life: Option<Generation>, heal: Moment, taken: ResourceHalves) {
         if self.life.is_some() && self.life != life {
             *self = LegacyState { due: self.due, lent: self.lent, ..LegacyState::joining(self.assigned) };
         } else if self.was_gone && life.is_some() && self.life == life {
@@ -148,18 +148,18 @@ impl LegacyState {
 
     /// Whether the grace period after a partition is running. Heartbeat then releases everything and restarts by
     /// itself, so its reports are not acted on.
-    pub(crate) fn is_healing(&self, clock: &CoreClock) -> bool {
+    fn is_healing(&self, clock: &CoreClock) -> bool {
         self.healing_until.is_some_and(|at| !clock.due(at))
     }
 
     /// Whether both nodes are stable, with no handover or shutdown in progress.
-    pub(crate) fn is_settled(&self) -> bool {
+    fn is_settled(&self) -> bool {
         self.phase == JoinPhase::Stable && self.stable && !self.leaving && self.handover == LegacyHandover::None
     }
 
     /// Returns true once if the grace period after a partition ends without a restart of the peer, which means that it
     /// never declared us dead.
-    pub(crate) fn had_not_missed_us(&mut self, clock: &CoreClock) -> bool {
+    fn had_not_missed_us(&mut self, clock: &CoreClock) -> bool {
         self.healing_until.take_if(|at| clock.due(*at)).is_some()
     }
 
@@ -175,7 +175,7 @@ impl LegacyState {
     }
 
     /// Applies the peer's `resource` message. Returns true if the peer has just become stable and expects our report.
-    pub(crate) fn apply_report(&mut self, at: Sequence, report: &ResourceReport, now: Moment) -> bool {
+    fn apply_report(&mut self, at: Sequence, report: &ResourceReport, now: Moment) -> bool {
         if at <= self.newest_report {
             return false;
         }
@@ -193,13 +193,13 @@ impl LegacyState {
 
     /// The groups that the peer has taken although this node holds them. Such a peer considers us dead and will not
     /// release them, and clients follow the node that announced the addresses last.
-    pub(crate) fn taken_from_us(&self, clock: &CoreClock) -> ResourceHalves {
+    fn taken_from_us(&self, clock: &CoreClock) -> ResourceHalves {
         let under_way = !matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. });
         if !under_way && !self.is_healing(clock) { self.claimed.and(self.assigned) } else { ResourceHalves::NONE }
     }
 
     /// Finishes joining, and takes our home groups unless the peer claims them.
-    pub(crate) fn finish_joining(&mut self, now: Moment) {
+    fn finish_joining(&mut self, now: Moment) {
         self.phase = JoinPhase::Stable;
         if self.claimed.ours {
             self.introduce = Some((STARTING_REPEATS, now + LEGACY_TIMEOUT));
@@ -209,7 +209,7 @@ impl LegacyState {
     }
 
     /// Whether to send `starting` again now. That makes the peer reconsider a failback, but does not force one.
-    pub(crate) fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
+    fn should_repeat_starting(&mut self, clock: &CoreClock) -> bool {
         let Some((left, at)) = self.introduce else { return false };
         let known = self.leaving || self.stable && !self.claimed.ours;
         if known || self.handover != LegacyHandover::None || left == 0 {
@@ -230,7 +230,7 @@ impl LegacyState {
 pub(crate) struct ResourceReport {
     pub(crate) hold: LegacyGroupSet,
     pub(crate) full: bool,
-    pub(crate) stable: Option<bool>,
+    stable: Option<bool>,
     /// Whether the message has `info=shutdown`.
     pub(crate) leaving: bool,
 }

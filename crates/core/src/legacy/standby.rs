@@ -116,7 +116,7 @@ impl LegacyState {
 
     /// Records the peer's offer (`me`). Heartbeat offers only once and ignores requests until the offer times out, so
     /// it is kept here equally long.
-    pub(crate) fn offered(&mut self, halves: ResourceHalves, now: Moment) {
+    pub(super) fn offered(&mut self, halves: ResourceHalves, now: Moment) {
         self.lent |= halves.ours && !self.assigned.ours;
         if matches!(self.handover, LegacyHandover::None | LegacyHandover::Offered { .. }) {
             self.handover = LegacyHandover::Offered { halves, at: now };
@@ -147,13 +147,14 @@ impl LegacyState {
     }
 
     /// Cancels a handover and keeps the groups. The peer times out and continues unchanged.
-    pub(crate) fn cancel_handover(&mut self, halves: ResourceHalves) {
-        (self.handover, self.assigned) = (LegacyHandover::None, self.assigned.or(halves));
+    pub(super) fn cancel_handover(&mut self, halves: ResourceHalves) {
+        self.handover = LegacyHandover::None;
+        self.assigned = self.assigned.or(halves);
         self.lent &= !halves.ours;
     }
 
     /// Records that the offered groups have stopped here, and returns the `done` message to send.
-    pub(crate) fn released(&mut self, now: Moment) -> Option<MessageBody> {
+    pub(super) fn released(&mut self, now: Moment) -> Option<MessageBody> {
         let LegacyHandover::Giving { halves } = self.handover else { return None };
         self.handover = LegacyHandover::Given { halves, at: now };
         Some(ask(halves.to_own_view(), "done"))
@@ -187,14 +188,14 @@ impl LegacyState {
     }
 
     /// Records that the groups from the peer have started here, and returns the `done` message to send.
-    pub(crate) fn acquired(&mut self) -> Option<MessageBody> {
+    pub(super) fn acquired(&mut self) -> Option<MessageBody> {
         let LegacyHandover::Acquiring { halves } = self.handover else { return None };
         self.handover = LegacyHandover::None;
         Some(ask(halves.to_peer_view(), "done"))
     }
 
     /// Cancels a handover that has timed out. Returns its groups if it was our own unanswered offer.
-    pub(crate) fn expired(&mut self, clock: &CoreClock) -> Option<ResourceHalves> {
+    pub(super) fn expired(&mut self, clock: &CoreClock) -> Option<ResourceHalves> {
         if self.handover.deadline().is_none_or(|at| !clock.due(at)) {
             return None;
         }

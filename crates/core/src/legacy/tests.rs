@@ -75,7 +75,7 @@ fn nobody_answers_and_the_request_is_over_after_ten_seconds() {
 }
 
 #[test]
-fn nothing_begins_while_somebody_is_in_flux() {
+fn no_handover_begins_while_a_node_is_unstable() {
     let mut old = LegacyState::joining(ResourceHalves::NONE);
     assert_eq!(old.offer(ResourceHalves::ALL, &by(0)), Err(HandoverRefusal::WeInFlux));
     old.finish_joining(at(0));

@@ -55,7 +55,7 @@ pub(crate) struct LocalLink {
     pub(crate) proven: bool,
     /// The number of signal losses since the cable was last stable.
     #[serde(default)]
-    pub(crate) losses: u8,
+    pub(super) losses: u8,
 }
 
 /// The interfaces on which the hands process probes neighbours, and the results for each.
@@ -132,7 +132,7 @@ impl LocalNetwork {
 
     /// Records that a link works again. The grace period for peers restarts at most once per deadtime, or a flapping
     /// link would prevent failover for ever.
-    pub(crate) fn reconnect(&mut self, now: Moment, deadtime: Duration) {
+    pub(super) fn reconnect(&mut self, now: Moment, deadtime: Duration) {
         self.reconnected = now;
         if now.since(self.awaited_since) >= deadtime {
             self.awaited_since = now;

@@ -36,9 +36,11 @@ impl Cluster {
                     let ask = self.requests.pending.swap_remove(index);
                     // A group that was already starting has not consumed its order. Clear it, or it would pull the
                     // group back after a later move.
-                    for (group, _) in ask.groups.iter().filter(|_| ask.wanted == MoveDirection::Here) {
-                        let order = &mut self.groups[*group].order;
-                        *order = order.take().filter(|order| *order != MoveOrder::Here);
+                    if ask.wanted == MoveDirection::Here {
+                        for (group, _) in &ask.groups {
+                            let order = &mut self.groups[*group].order;
+                            *order = order.take().filter(|order| *order != MoveOrder::Here);
+                        }
                     }
                     let said = success_message(self, &ask);
                     self.outbox.push(Output::Answer { id: ask.id, answer: ClusterResponse::Done { said } });

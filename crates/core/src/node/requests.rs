@@ -12,7 +12,7 @@ pub(crate) const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct OperatorRequests {
-    pub(crate) pending: Vec<PendingMove>,
+    pub(super) pending: Vec<PendingMove>,
     /// A planned restart that waits for the peers' confirmation.
     pub(crate) restart: Option<PendingRestart>,
     #[serde(default)]
@@ -31,7 +31,7 @@ pub(crate) struct PendingMove {
     /// The last time that any of the groups was starting or stopping. That extends the deadline, as jobs have their own
     /// timeouts.
     #[serde(default)]
-    pub(crate) worked_on: Moment,
+    pub(super) worked_on: Moment,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub(crate) struct PendingMaintenance {
     pub(crate) number: u64,
     pub(crate) asked: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    pub(crate) living: Vec<NodeName>,
+    pub(super) living: Vec<NodeName>,
     /// The state to restore if a peer does not confirm.
     pub(crate) before: MaintenanceState,
 }
@@ -60,7 +60,7 @@ pub(crate) struct PendingRestart {
     pub(crate) within: Duration,
     pub(crate) asked: Moment,
     /// The peers that were alive at the request. Each must confirm, even if it goes silent.
-    pub(crate) living: Vec<NodeName>,
+    pub(super) living: Vec<NodeName>,
     /// The first heartbeat that announced the restart, and its time. The address lifetime counts from sending it, the
     /// peers' wait from receiving it, so the addresses expire first.
     pub(crate) said: Option<(Sequence, Moment)>,

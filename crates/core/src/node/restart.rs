@@ -71,8 +71,10 @@ impl Cluster {
         let alone = asked_ones().next().is_none();
         let missing = asked_ones().find(|p| !p.awaits_our_restart(self.context(), within, said));
         let why = restart_blocker(self.context()).or_else(|| {
-            let late = missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?;
-            let name = &late.name;
+            let name = &missing?.name;
+            if !self.clock.due(asked + CONFIRMED_WITHIN) {
+                return None;
+            }
             let deadtime = seconds(self.deadtime());
             Some(format!(
                 "{name} did not confirm the restart within {} and would take over after deadtime ({deadtime}): \
@@ -133,7 +135,7 @@ impl Cluster {
             return;
         }
         let Some(beat) = peer.incarnation.beat.clone() else { return };
-        let said = beat.back_within_ms.filter(|_| peer.incarnation.proof.given && !beat.leaving);
+        let said = if peer.incarnation.proof.given && !beat.leaving { beat.back_within_ms } else { None };
         let before = peer.restart.take();
         peer.restart = match said {
             Some(said_ms) if before.is_some() || !busy => {

@@ -128,7 +128,7 @@ impl HeartbeatSender {
     }
 
     /// Allocates the sequence number for a heartbeat, and records it as sent.
-    pub(crate) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
+    pub(super) fn next_beat_number(&mut self, keepalive: Duration, now: Moment) -> Sequence {
         self.send_pending = false;
         self.last_sent_at = now;
         self.newest_beat = self.advance();
@@ -154,7 +154,7 @@ impl HeartbeatSender {
     }
 
     /// Returns whether to send a heartbeat. `hurry_at` is the time of an extra one, if a reply is awaited.
-    pub(crate) fn is_due(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &CoreClock) -> bool {
+    pub(super) fn is_due(&mut self, keepalive: Duration, hurry_at: Option<Moment>, clock: &CoreClock) -> bool {
         if clock.due(self.next_beat) {
             // Stay on the original schedule, and skip missed heartbeats instead of sending a burst.
             let behind = clock.now.since(self.next_beat).as_nanos() / keepalive.as_nanos().max(1);

@@ -68,7 +68,7 @@ impl Cluster {
         self.send(sequence, body);
     }
 
-    pub(crate) fn send_shutdown_notice(&mut self) {
+    pub(super) fn send_shutdown_notice(&mut self) {
         // Send a legacy peer only one notice: it requests lost messages itself, and would act on every duplicate.
         let goodbyes = if self.legacy_peer().is_some() { 1 } else { SHUTDOWN_NOTICES };
         for again in 0..goodbyes {

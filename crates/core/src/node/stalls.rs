@@ -26,7 +26,8 @@ pub(crate) struct StallHistory {
 impl StallHistory {
     pub(crate) fn note(&mut self, stall: Duration, now: Moment) {
         self.draining = true;
-        (self.count, self.longest) = (self.count.saturating_add(1), self.longest.max(stall));
+        self.count = self.count.saturating_add(1);
+        self.longest = self.longest.max(stall);
         if self.longest_recent(now) <= stall {
             self.longest_lately = Some((now, stall));
         }

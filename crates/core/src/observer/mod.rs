@@ -102,8 +102,9 @@ impl Observer {
         for (index, track) in self.tracks.iter_mut().enumerate() {
             kept |= follow(track, cluster, index);
         }
-        let listeners =
-            || cluster.peers.values().map(|peer| peer.incarnation.generation.filter(|_| peer.incarnation.proof.given));
+        let proven_generation =
+            |peer: &Peer| if peer.incarnation.proof.given { peer.incarnation.generation } else { None };
+        let listeners = || cluster.peers.values().map(proven_generation);
         if kept || !listeners().eq(self.listeners.iter().copied()) {
             self.listeners = listeners().collect();
             self.owed = REPEATS * self.beats_of_a_round();
@@ -244,9 +245,8 @@ fn follow(track: &mut UptimeTracker, cluster: &Cluster, index: usize) -> bool {
         let peer = || cluster.peers.values().find(|peer| peer.claim(id).is_some_and(|claim| claim.state == state));
         if group.claim_state() == state && !failing { Some(me) } else { peer().map(|peer| &peer.name) }
     };
-    if let Some(node) = node_in(ClaimState::Running)
-        .or_else(|| cluster.legacy_peer().filter(|_| legacy::legacy_peer_holds(cluster, index)))
-    {
+    let legacy_owner = || if legacy::legacy_peer_holds(cluster, index) { cluster.legacy_peer() } else { None };
+    if let Some(node) = node_in(ClaimState::Running).or_else(legacy_owner) {
         return track.runs(node, now);
     }
     if matches!(group.state, GroupState::Uninspected | GroupState::Found(_)) {

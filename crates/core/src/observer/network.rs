@@ -17,9 +17,9 @@ pub(super) fn status(cluster: &Cluster, index: usize) -> Option<GroupNetwork> {
             .find(|peer| peer.is_gone() && peer.hardware_addresses.values().any(|known| known == by)),
         _ => None,
     };
+    let can_fail_over = cluster.quorum.judges_silence(cluster.context()) && group.settings.nodes.len() > 1;
     Some(GroupNetwork {
-        detection: detection(cluster, index)
-            .filter(|_| cluster.quorum.judges_silence(cluster.context()) && group.settings.nodes.len() > 1),
+        detection: if can_fail_over { detection(cluster, index) } else { None },
         suspended: group.is_suspended(),
         cut_off: group.hold().is_some() && cluster.network.is_cut_off_from_neighbours(),
         answering_node: answering.map(|peer| peer.name.clone()),

@@ -32,7 +32,7 @@ impl PendingIncarnation {
         if !fits && !is_status(&message) && candidate.as_ref().is_some_and(PendingIncarnation::has_status) {
             return false;
         }
-        let fitting = candidate.take().filter(|_| fits);
+        let fitting = if fits { candidate.take() } else { None };
         let chosen = candidate.insert(fitting.unwrap_or_else(|| PendingIncarnation::of(generation)));
         let newest = chosen.links.entry(link.clone()).or_insert(number);
         *newest = number.max(*newest);
@@ -68,12 +68,12 @@ impl PendingIncarnation {
     }
 
     /// Whether a heartbeat is buffered. No other message can start an incarnation.
-    pub(crate) fn has_status(&self) -> bool {
+    pub(super) fn has_status(&self) -> bool {
         self.kept.values().any(is_status)
     }
 
     /// Whether at least two messages are buffered. A single one proves nothing.
-    pub(crate) fn is_rising(&self) -> bool {
+    pub(super) fn is_rising(&self) -> bool {
         self.kept.len() >= 2
     }
 
@@ -87,7 +87,7 @@ impl PendingIncarnation {
     }
 
     /// The buffered messages, in sequence order.
-    pub(crate) fn into_messages(self) -> impl Iterator<Item = Message> {
+    pub(super) fn into_messages(self) -> impl Iterator<Item = Message> {
         self.kept.into_values()
     }
 }

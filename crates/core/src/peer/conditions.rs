@@ -100,7 +100,7 @@ impl Peer {
         if self.known_to_hear_us(cluster) == Some(false) {
             named.push(PeerProblem::OneWay);
         }
-        let beat = self.incarnation.beat.as_ref().filter(|_| self.is_alive());
+        let beat = self.live_beat();
         if let Some(version) = beat.map(|b| b.version).filter(|version| *version > BEAT_VERSION) {
             named.push(PeerProblem::LaterVersion { version });
         }

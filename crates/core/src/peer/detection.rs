@@ -36,7 +36,7 @@ pub(crate) struct FastTimeout {
 }
 
 impl Cluster {
-    pub(crate) fn partner_mut(&mut self) -> Option<&mut Peer> {
+    pub(super) fn partner_mut(&mut self) -> Option<&mut Peer> {
         if self.settings.is_pair() { self.peers.values_mut().next() } else { None }
     }
 
@@ -119,7 +119,9 @@ impl Cluster {
         let due =
             failover_sources(self).find(|peer| peer.next_heartbeat_request(self).is_some_and(|at| self.clock.due(at)));
         let Some(node) = due.map(|peer| peer.name.clone()) else { return };
-        self.peers.get_mut(&node).into_iter().for_each(|peer| peer.heard.asked.note(self.clock.now));
+        if let Some(peer) = self.peers.get_mut(&node) {
+            peer.heard.asked.note(self.clock.now);
+        }
         self.send_to(&node, MessageBody::ReqNodes);
         // Reconcile again immediately, because the signs of failure depend on the number of unanswered requests.
         self.clock.wake_now();

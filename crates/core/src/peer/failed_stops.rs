@@ -34,12 +34,12 @@ impl FailedStops {
     }
 
     /// Keeps the failed stops from the last heartbeat of a peer that has restarted or is gone.
-    pub(crate) fn keep_from(&mut self, beat: &Beat) {
+    pub(super) fn keep_from(&mut self, beat: &Beat) {
         self.before.extend(blocked(beat));
     }
 
     /// Records the failed stops from an unconfirmed heartbeat.
-    pub(crate) fn record_unconfirmed(&mut self, message: &Message) {
+    pub(super) fn record_unconfirmed(&mut self, message: &Message) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let MessageBody::Status { beat: Some(beat), .. } = &message.body else { return };
         let number = (generation, sequence);
@@ -51,7 +51,9 @@ impl FailedStops {
     /// Removes a group that is known to have stopped on the peer.
     pub(super) fn forget(&mut self, group: GroupId) {
         self.before.remove(&group);
-        self.doubted.iter_mut().for_each(|(_, groups)| groups.retain(|known| *known != group));
+        if let Some((_, groups)) = &mut self.doubted {
+            groups.retain(|known| *known != group);
+        }
     }
 
     pub(crate) fn contains(&self, group: GroupId) -> bool {
@@ -66,7 +68,7 @@ impl FailedStops {
 impl Peer {
     /// All groups that may still run on the peer after a failed stop.
     pub(super) fn unstopped(&self) -> BTreeSet<GroupId> {
-        let said = self.incarnation.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| blocked(beat));
+        let said = self.live_beat().into_iter().flat_map(blocked);
         said.chain(self.unstopped.groups().copied()).collect()
     }
 }

@@ -6,7 +6,7 @@ use systole_types::time::Moment;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PeerFencing {
     /// The fencing attempt since the peer's last message.
-    pub(crate) attempt: FenceProgress,
+    pub(super) attempt: FenceProgress,
     /// The request in progress: whether it powers the peer off, and whether a message has arrived since, which
     /// invalidates the result.
     pub(crate) asked: Option<(bool, bool)>,
@@ -33,9 +33,11 @@ impl PeerFencing {
         matches!(self.attempt, FenceProgress::Off)
     }
 
-    pub(crate) fn record_contact(&mut self) {
+    pub(super) fn record_contact(&mut self) {
         self.attempt = FenceProgress::None;
-        self.asked.iter_mut().for_each(|(_, heard)| *heard = true);
+        if let Some((_, heard)) = &mut self.asked {
+            *heard = true;
+        }
     }
 
     pub(crate) fn lose_hands(&mut self) {

@@ -160,8 +160,8 @@ impl Peer {
 
 /// Checks that an unreachable node is off, if it has a fence device. Applies to groups without a replica.
 pub(crate) fn is_fenced(cluster: &Cluster, silent: &NodeName) -> Result<(), StartBlocker> {
-    match cluster.peers.get(silent).filter(|_| cluster.settings.fenced.contains(silent)) {
-        Some(peer) if !peer.fencing.is_off() => {
+    match cluster.peers.get(silent) {
+        Some(peer) if cluster.settings.fenced.contains(silent) && !peer.fencing.is_off() => {
             Err(StartBlocker::Unfenced { silent: silent.clone(), why: peer.why_not_fenced(cluster) })
         }
         _ => Ok(()),

@@ -69,7 +69,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn refuse_old(&mut self, message: &Message) {
+    pub(super) fn refuse_old(&mut self, message: &Message) {
         self.learn_of_us(message);
         let now = self.clock.now;
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
@@ -88,7 +88,7 @@ impl Cluster {
     ///
     /// That number may have been forged with the cluster key, or the peer may have lost its disk and reused its
     /// generation. If the peer is considered gone, our heartbeats announce the number so that the peer moves past it.
-    pub(crate) fn refuse_overtaken(&mut self, message: &Message) {
+    pub(super) fn refuse_overtaken(&mut self, message: &Message) {
         let Some(peer) = self.peers.get_mut(&message.from) else { return };
         // A duplicate of the latest message is normal: it arrives once on each link.
         if message.sequence >= Some(peer.incarnation.window.last()) {
@@ -101,7 +101,7 @@ impl Cluster {
         self.learn_of_us(message);
     }
 
-    pub(crate) fn on_unconfirmed_message(&mut self, link: &LinkName, message: Message) {
+    pub(super) fn on_unconfirmed_message(&mut self, link: &LinkName, message: Message) {
         let from = message.from.clone();
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.unstopped.record_unconfirmed(&message);
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Processes the messages that were buffered until a heartbeat arrived.
-    pub(crate) fn catch_up(&mut self, from: &NodeName, waited: Option<PendingIncarnation>) {
+    pub(super) fn catch_up(&mut self, from: &NodeName, waited: Option<PendingIncarnation>) {
         let Some(waited) = waited else { return };
         let links: Vec<(LinkName, Sequence)> = waited.links().map(|(link, newest)| (link.clone(), newest)).collect();
         for message in waited.into_messages() {
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     /// Accepts the pending incarnations that have waited long enough.
-    pub(crate) fn try_candidates(&mut self) {
+    pub(super) fn try_candidates(&mut self) {
         let waiting: Vec<_> = self.peers.values().filter(|p| p.candidate.is_some()).map(|p| p.name.clone()).collect();
         for node in waiting {
             self.try_candidate(&node);
@@ -177,8 +177,10 @@ impl Cluster {
         // An announced restart counts neither as a crash nor as an absence.
         let announced = peer.restart.is_some();
         let counts = restarted && !announced;
-        let held: Vec<GroupId> =
-            peer.incarnation.beat.iter().filter(|_| counts).flat_map(|beat| beat.groups_at_crash()).collect();
+        let held: Vec<GroupId> = match &peer.incarnation.beat {
+            Some(beat) if counts => beat.groups_at_crash().collect(),
+            _ => Vec::new(),
+        };
         peer.begin_incarnation(generation, self.sender.last_sequence, self.clock.now);
         if !announced {
             detection::mark_for_failback(&mut self.groups, from);
@@ -205,8 +207,8 @@ impl Cluster {
             let crashes = group.others.crashes.note(node, stable, now);
             if crashes > 1 && failback != Failback::Off && group.settings.home() == Some(node) {
                 let for_ms = ms(group.others.crashes.failback_delay(node, stable, now));
-                let (group, key) = (group.settings.id, group.settings.key.clone());
-                events.push(Event::HeldDown { group, key, node: node.clone(), crashes, for_ms });
+                let key = group.settings.key.clone();
+                events.push(Event::HeldDown { group: group.settings.id, key, node: node.clone(), crashes, for_ms });
             }
         }
         events.into_iter().for_each(|event| self.outbox.emit(event));
@@ -219,7 +221,7 @@ impl Cluster {
     }
 
     /// Persists the peer's sequence number and the groups that it failed to stop, if a write is due.
-    pub(crate) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
+    pub(super) fn persist_peer(&mut self, node: &NodeName, at_once: bool) {
         let Some(peer) = self.peers.get_mut(node) else { return };
         let unstopped = peer.unstopped();
         if let Some((generation, sequence)) = peer.incarnation.for_disk(at_once, unstopped != peer.unstopped.kept) {

@@ -1,6 +1,6 @@
 //! Decides which peers get a host probe, and records and reports the results.
 //!
-//! See `crate::host_probe` for the schedule, and signs.rs for when missing replies mean that a peer is dead.
+//! See [`systole_types::probe_schedule`] for the schedule, and signs.rs for when missing replies mean that a peer is dead.
 
 use crate::cluster::Cluster;
 use crate::group::ManagedGroup;
@@ -44,7 +44,9 @@ impl Cluster {
         match echo {
             HostProbeChange::Answers(protocol) => {
                 host_probe.answers = Some(protocol);
-                host_probe.outage.iter_mut().for_each(|stop| stop.over = stop.over.or(Some(now)));
+                if let Some(outage) = &mut host_probe.outage {
+                    outage.over.get_or_insert(now);
+                }
                 if let Some((gap, _)) = host_probe.open_gap.take().filter(|(_, until)| now <= *until) {
                     gaps.note_probe_gap(gap);
                 }

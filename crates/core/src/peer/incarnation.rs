@@ -39,13 +39,13 @@ pub(crate) struct PeerIncarnation {
     #[serde(rename = "dialect")]
     pub(crate) protocol: PeerProtocol,
     /// Whether the peer uses acknowledgements and retransmission, according to the `protocol` field of its heartbeats.
-    pub(crate) flow_control: bool,
+    pub(super) flow_control: bool,
     pub(crate) beat: Option<Arc<Beat>>,
     /// The sequence number of the message that carried `beat`.
     pub(crate) beat_number: Sequence,
     /// The sequence number of a shutdown notice that arrived before the heartbeat that releases all groups.
     #[serde(rename = "goodbye")]
-    pub(crate) shutdown_notice: Option<Sequence>,
+    pub(super) shutdown_notice: Option<Sequence>,
     /// Whether the peer's configuration differs from ours.
     #[serde(rename = "files_differ")]
     pub(crate) config_differs: bool,
@@ -61,13 +61,13 @@ pub(crate) struct PeerIncarnation {
 pub(crate) struct LivenessProof {
     pub(crate) given: bool,
     /// The peer must acknowledge a sequence number above this, since older acknowledgements may be replays.
-    pub(crate) above: Sequence,
+    pub(super) above: Sequence,
     /// Messages deferred until the proof arrives.
     pub(crate) kept: VecDeque<Message>,
     /// The number of heartbeats received. `hurried` counts the extra ones sent to get an acknowledgement. Both are
     /// capped.
     pub(crate) beats: u8,
-    pub(crate) hurried: u8,
+    pub(super) hurried: u8,
 }
 
 impl LivenessProof {
@@ -113,7 +113,7 @@ impl PeerIncarnation {
 
     /// Returns the generation and sequence number if they are due to be persisted: periodically, after any progress if
     /// `at_once` is set, or because data stored with them have `changed`.
-    pub(crate) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
+    pub(super) fn for_disk(&mut self, at_once: bool, changed: bool) -> Option<(Generation, Sequence)> {
         let generation = self.generation?;
         let sequence = self.newest();
         let due = self

@@ -43,7 +43,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use systole_types::api::decision::SilenceTimeline;
 use systole_types::message::NodeState;
-use systole_types::message::beat::{Claim, ClaimState, Fitness};
+use systole_types::message::beat::{Beat, Claim, ClaimState, Fitness};
 use systole_types::names::{Generation, GroupId, LinkName, NodeName, Sequence};
 use systole_types::settings::timing::Timing;
 use systole_types::status::TimeoutReason;
@@ -167,6 +167,11 @@ impl Peer {
         matches!(self.presence, PeerPresence::Alive { .. })
     }
 
+    /// The peer's latest heartbeat, if the peer is alive.
+    fn live_beat(&self) -> Option<&Beat> {
+        if self.is_alive() { self.incarnation.beat.as_deref() } else { None }
+    }
+
     pub(crate) fn alive_since(&self) -> Option<Moment> {
         if let PeerPresence::Alive { since } = self.presence { Some(since) } else { None }
     }
@@ -192,7 +197,7 @@ impl Peer {
     }
 
     /// Resets failure detection, because a message from the peer has been accepted.
-    pub(crate) fn record_contact(&mut self, now: Moment) {
+    fn record_contact(&mut self, now: Moment) {
         let silence = SilenceTimer::starting(now);
         self.heard = LastContact { last: Some(now), silence, asked: HeartbeatRequests::default(), host_check: None };
         self.refused.streak = None;
@@ -203,14 +208,14 @@ impl Peer {
 
     /// Records that the peer has acknowledged our messages. Its current claims then replace those of earlier
     /// incarnations.
-    pub(crate) fn prove(&mut self) {
+    fn prove(&mut self) {
         self.incarnation.proof.given = true;
         self.unstopped.clear();
     }
 
     /// Marks the peer as dead or shut down. When it returns, it must acknowledge a message later than `said`, our
     /// latest sequence number.
-    pub(crate) fn mark_gone(&mut self, presence: PeerPresence, said: Sequence) {
+    fn mark_gone(&mut self, presence: PeerPresence, said: Sequence) {
         if let Some(beat) = &self.incarnation.beat {
             self.unstopped.keep_from(beat);
         }
@@ -243,8 +248,8 @@ impl Peer {
     }
 
     pub(crate) fn holds_any(&self, which: impl Fn(GroupId) -> bool) -> bool {
-        let claims = self.incarnation.beat.iter().filter(|_| self.is_alive()).flat_map(|beat| &beat.claims);
-        claims.into_iter().any(|claim| claim.state.is_held() && which(claim.group))
+        let mut claims = self.live_beat().into_iter().flat_map(|beat| &beat.claims);
+        claims.any(|claim| claim.state.is_held() && which(claim.group))
     }
 
     /// Whether the peer failed to stop the group, so that part of it may still run there.
@@ -280,11 +285,11 @@ impl Peer {
 
     /// The number of ping nodes that the peer reaches, if it is alive and has the same configuration.
     pub(crate) fn reached(&self) -> Option<u16> {
-        self.incarnation.beat.as_ref().filter(|_| self.is_alive() && !self.incarnation.config_differs)?.pings
+        if self.incarnation.config_differs { None } else { self.live_beat()?.pings }
     }
 
     /// Records a message on a link. Returns true if that brings the link up.
-    pub(crate) fn record_on_link(&mut self, link: &LinkName, number: Option<Sequence>, now: Moment) -> bool {
+    fn record_on_link(&mut self, link: &LinkName, number: Option<Sequence>, now: Moment) -> bool {
         self.links.record(link, number, self.incarnation.floor, now)
     }
 
@@ -312,7 +317,7 @@ impl Peer {
 
     /// Starts a new incarnation of the peer and discards the previous one's state. `said` is our latest sequence
     /// number.
-    pub(crate) fn begin_incarnation(&mut self, generation: Generation, said: Sequence, now: Moment) {
+    fn begin_incarnation(&mut self, generation: Generation, said: Sequence, now: Moment) {
         if self.restart.is_some() {
             // The announced restart explains the missing heartbeats, so restart the link timeouts.
             self.links.restart_timeouts(now);

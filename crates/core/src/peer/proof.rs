@@ -22,7 +22,7 @@ const BEATS_ENOUGH: u8 = 2;
 
 impl Cluster {
     /// Returns the message if it may be processed now, or defers it until the peer has proven that it is live.
-    pub(crate) fn defer_unless_proven(&mut self, message: Message) -> Option<Message> {
+    pub(super) fn defer_unless_proven(&mut self, message: Message) -> Option<Message> {
         let peer = self.peers.get_mut(&message.from)?;
         if peer.incarnation.proof.given || matches!(message.body, MessageBody::Status { .. } | MessageBody::ReqNodes) {
             return Some(message);
@@ -36,7 +36,7 @@ impl Cluster {
 
     /// Accepts an acknowledgement as proof if it is addressed to us and refers to a message that this incarnation sent
     /// after the peer was last gone.
-    pub(crate) fn on_ack(&mut self, message: &Message, acknowledged: Sequence) {
+    pub(super) fn on_ack(&mut self, message: &Message, acknowledged: Sequence) {
         let addressed = message.to.is_some() || message.to_uuid.is_some();
         let Some(peer) = self.peers.get(&message.from) else { return };
         if addressed && acknowledged > peer.proof_above(&self.sender) && acknowledged <= self.sender.last_sequence {
@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     /// Checks whether the peer's latest heartbeat proves that it is live.
-    pub(crate) fn check_liveness_proof(&mut self, from: &NodeName) {
+    pub(super) fn check_liveness_proof(&mut self, from: &NodeName) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.incarnation.proof.beats = peer.incarnation.proof.beats.saturating_add(1);
         let me = &self.settings.me;

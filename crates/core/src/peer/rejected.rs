@@ -22,7 +22,7 @@ const UNKNOWN_SOURCE_MAX: Duration = Duration::from_secs(600);
 pub(crate) struct RejectedMessages {
     /// The frames rejected since the last accepted one.
     #[serde(rename = "row")]
-    pub(crate) streak: Option<RejectionStreak>,
+    pub(super) streak: Option<RejectionStreak>,
     /// The highest generation rejected as too old, so that each is reported only once. `told` is the time of the last
     /// report.
     pub(crate) life: Option<Generation>,
@@ -46,7 +46,7 @@ pub(crate) struct RejectionStreak {
 
 impl RejectionStreak {
     /// Counts a rejected frame. `placed` means that it came from a known address of the peer.
-    pub(crate) fn add(
+    pub(super) fn add(
         row: &mut Option<RejectionStreak>,
         (why, link, placed): (RejectReason, LinkName, bool),
         fresh: Duration,

@@ -12,7 +12,7 @@ use systole_types::names::{LinkName, NodeName, Sequence};
 impl Cluster {
     /// Handles a message without a sequence number. It must be from the peer's current incarnation, so that older
     /// replays have no effect.
-    pub(crate) fn on_unsequenced_message(&mut self, link: &LinkName, message: &Message) {
+    pub(super) fn on_unsequenced_message(&mut self, link: &LinkName, message: &Message) {
         let from = &message.from;
         let Some(peer) = self.peers.get(from) else { return };
         if !peer.is_alive() || message.generation != peer.incarnation.generation {
@@ -66,7 +66,7 @@ impl Cluster {
 
     /// Answers a node list request. A legacy peer needs the list to become active, and drops nodes that are not on it.
     /// A Systole peer uses the request to ask for a heartbeat.
-    pub(crate) fn answer_nodes(&mut self, question: &Message) {
+    pub(super) fn answer_nodes(&mut self, question: &Message) {
         let Some(peer) = self.peers.get(&question.from) else { return };
         if peer.incarnation.protocol == PeerProtocol::Claims {
             self.sender.send_now();

@@ -3,7 +3,7 @@
 //! | sign | observation | probed first | peer is dead |
 //! | --- | --- | --- | --- |
 //! | `Carrier` | a serial or direct link lost carrier | daemon, host, neighbour | 0.2 s later |
-//! | `Pulse` | host probes go unanswered | daemon, host, neighbour | 0.2 s after twice the week's longest gap |
+//! | `HostProbe` | host probes go unanswered | daemon, host, neighbour | 0.2 s after twice the week's longest gap |
 //! | `ClosedPort` | the heartbeat port is closed | daemon, three times | 0.1 s after a missed heartbeat |
 //! | `Expiry` | the peer's service addresses have expired | host, which must answer | 0.2 s later |
 //! | `LongSilence` | two independent links are silent | daemon | after twice the week's longest stall |
@@ -155,7 +155,10 @@ impl Peer {
         quorum: &QuorumState,
         protocol: HostProbeProtocol,
     ) -> Option<Duration> {
-        match self.vote(settings).filter(|_| quorum.rule(settings) != QuorumRule::Pair).map(|word| word.withdrawal_ms) {
+        if quorum.rule(settings) == QuorumRule::Pair {
+            return Some(Duration::ZERO);
+        }
+        match self.vote(settings).map(|word| word.withdrawal_ms) {
             None => Some(Duration::ZERO),
             Some(0) => None,
             Some(ms) => Some(protocol.pace().period + Duration::from_millis(ms.into()) + PROBE_PAUSE),
@@ -194,8 +197,10 @@ fn carrier_loss(cx: RuleContext<'_>, peer: &Peer) -> Option<SignEvaluation> {
         return Some(suspected);
     }
     // A live peer reports its own carrier loss immediately, so probe it shortly after that heartbeat (detection.rs).
-    let asked =
-        peer.heard.last.filter(|_| cx.settings.continuity).map_or(cut.at, |heard| cut.at.max(heard + PROBE_PAUSE));
+    let asked = match peer.heard.last {
+        Some(heard) if cx.settings.continuity => cut.at.max(heard + PROBE_PAUSE),
+        _ => cut.at,
+    };
     let begin = asked + (HOST_CHECK_TIME - FailureSign::Carrier.probe_time(cx.settings));
     let asking = SignEvaluation { check_host_at: Some(begin), probe_arp_at: Some(begin), ..suspected };
     let examined = peer.heard.silence.lasting(cut.at + HOST_CHECK_TIME);

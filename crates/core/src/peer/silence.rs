@@ -28,7 +28,7 @@ impl SilenceTimer {
     }
 
     /// Returns whichever of the two silences began later.
-    pub(crate) fn shorter(self, other: SilenceTimer) -> SilenceTimer {
+    pub(super) fn shorter(self, other: SilenceTimer) -> SilenceTimer {
         SilenceTimer { counted_from: self.counted_from.max(other.counted_from) }
     }
 
@@ -71,7 +71,7 @@ pub(crate) struct PeerLink {
     pub(crate) up: bool,
     pub(crate) last: Option<Moment>,
     /// Since when the link has been up continuously.
-    pub(crate) up_since: Option<Moment>,
+    pub(super) up_since: Option<Moment>,
     /// The highest sequence number of the peer's current incarnation received on this link.
     newest: Option<Sequence>,
     pub(crate) silence: SilenceTimer,
@@ -79,7 +79,7 @@ pub(crate) struct PeerLink {
     pub(crate) refused: Option<Moment>,
     /// The last measured delay of this link relative to the fastest one.
     #[serde(default)]
-    pub(crate) lag: Duration,
+    pub(super) lag: Duration,
     /// A sequence number that has arrived only on another link, and when. Used to measure `lag`.
     #[serde(default)]
     awaited: Option<(Sequence, Moment)>,
@@ -121,7 +121,9 @@ impl PeerLinks {
         sight.newest = sight.newest.max(number);
         sight.last = Some(now);
         sight.silence = SilenceTimer::starting(now);
-        sight.up_since = sight.up_since.filter(|_| sight.up).or(Some(now));
+        if !sight.up || sight.up_since.is_none() {
+            sight.up_since = Some(now);
+        }
         if let Some((_, since)) = sight.awaited.take_if(|(awaited, _)| Some(*awaited) <= number) {
             sight.lag = now.since(since);
         }
@@ -133,7 +135,7 @@ impl PeerLinks {
     }
 
     /// Forgets the sequence numbers, because a new incarnation may start at any number.
-    pub(crate) fn forget_numbers(&mut self) {
+    pub(super) fn forget_numbers(&mut self) {
         self.states.values_mut().for_each(|sight| (sight.newest, sight.awaited) = (None, None));
     }
 
@@ -150,7 +152,7 @@ impl PeerLinks {
     }
 
     /// Restarts the timeouts of all links, after a silence that was not a link fault.
-    pub(crate) fn restart_timeouts(&mut self, now: Moment) {
+    pub(super) fn restart_timeouts(&mut self, now: Moment) {
         self.states.values_mut().for_each(|sight| sight.silence = SilenceTimer::starting(now));
     }
 
@@ -186,11 +188,11 @@ pub(crate) struct HostProbeState {
     pub(crate) answers: Option<HostProbeProtocol>,
     /// An interruption of probe replies that began after the peer's last message.
     #[serde(rename = "stop")]
-    pub(crate) outage: Option<ProbeOutage>,
+    pub(super) outage: Option<ProbeOutage>,
     /// A gap after which heartbeats resumed before probe replies did. It is recorded if replies resume by the given
     /// deadline.
     #[serde(default)]
-    pub(crate) open_gap: Option<(Duration, Moment)>,
+    pub(super) open_gap: Option<(Duration, Moment)>,
     /// Whether no other host is known on these links, in which case missing replies cannot be blamed on the peer.
     #[serde(default)]
     pub(crate) lacks_neighbour: bool,
@@ -202,9 +204,9 @@ pub(crate) struct ProbeOutage {
     pub(crate) protocol: HostProbeProtocol,
     /// The time since the last probe reply.
     pub(crate) silence: SilenceTimer,
-    pub(crate) noticed: Moment,
+    pub(super) noticed: Moment,
     #[serde(rename = "examination")]
     pub(crate) host_check: HostCheckState,
     /// When the host replied again.
-    pub(crate) over: Option<Moment>,
+    pub(super) over: Option<Moment>,
 }

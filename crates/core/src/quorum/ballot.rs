@@ -26,7 +26,10 @@ pub(super) struct Ballot {
 impl Ballot {
     /// Updates the decision from the latest vote of `mover`, which may ask to exclude `other`.
     pub(super) fn update(&mut self, mover: VoterView, other: VoterView) {
-        let Some(word) = mover.vote.filter(|_| mover.silence < mover.timeout) else { return };
+        let Some(word) = mover.vote else { return };
+        if mover.silence >= mover.timeout {
+            return;
+        }
         let undecided = self.out.is_none();
         let Some(ExclusionRequest { cause, .. }) = word.exclusion_request.filter(|motion| motion.against == other.seat)
         else {

@@ -98,7 +98,7 @@ impl QuorumState {
     ) {
         // Send no vote while there is a legacy peer. The witness answers only votes, so Heartbeat never receives its
         // messages.
-        let third = cx.settings.third.as_ref().filter(|_| !cx.peers.values().any(Peer::is_legacy));
+        let third = if cx.peers.values().any(Peer::is_legacy) { None } else { cx.settings.third.as_ref() };
         let word = third.map(|third| self.own_vote(cx, third.digest));
         // A new store entry needs no extra heartbeat: an active node without its peer creates them constantly.
         let urgent = |word: Option<Vote>| word.map(|word| Vote { store: None, asks: false, ..word });

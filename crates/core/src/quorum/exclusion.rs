@@ -27,9 +27,8 @@ impl QuorumState {
     pub(super) fn exclusion_request(&self, cx: RuleContext<'_>) -> Option<ExclusionRequest> {
         let wishes = cx.groups.iter().any(|g| g.claim_state() == ClaimState::Want || g.leftover().is_some());
         let gone = cx.peers.values().find(|peer| wishes && self.gone_since(cx, peer).is_some());
-        let asked = gone
-            .filter(|_| self.rule(cx.settings) == QuorumRule::Majority)
-            .and_then(|peer| Some((&peer.name, self.exclusion_cause(cx, peer)?)));
+        let target = if self.rule(cx.settings) == QuorumRule::Majority { gone } else { None };
+        let asked = target.and_then(|peer| Some((&peer.name, self.exclusion_cause(cx, peer)?)));
         let taken = || {
             let mut holds = cx.groups.iter().filter_map(|group| group.hold());
             let from = holds
@@ -68,9 +67,10 @@ impl QuorumState {
     pub(crate) fn vote_on(&self, cx: RuleContext<'_>, peer: &Peer) -> Result<Option<String>, StartBlocker> {
         let rule = self.rule(cx.settings);
         let silent = peer.name.clone();
-        let Some(third) = cx.third_voter().filter(|_| rule != QuorumRule::Pair && !self.overridden) else {
+        let Some(third) = cx.third_voter() else { return Ok(None) };
+        if rule == QuorumRule::Pair || self.overridden {
             return Ok(None);
-        };
+        }
         let node = third_node(cx.peers, peer);
         let voter = node.map_or_else(|| third.to_string(), |node| node.name.to_string());
         if let Some(by) = self.spared_by(cx, peer) {

@@ -43,7 +43,8 @@ impl QuorumState {
     /// Since when that peer is isolated, if a vote against it can replace its consent.
     pub(crate) fn isolated_since(&self, cx: RuleContext<'_>, peer: &Peer) -> Option<Moment> {
         let can_vote = cx.uses_extended_votes() && self.rule(cx.settings) == QuorumRule::Majority && !self.overridden;
-        peer.isolated_since.filter(|_| can_vote && peer.is_alive() && !peer.holds_any(|_| true))
+        let since = peer.isolated_since?;
+        (can_vote && peer.is_alive() && !peer.holds_any(|_| true)).then_some(since)
     }
 
     /// Whether the peer was added to a pair's configuration and has never been seen. It cannot hold a group without a

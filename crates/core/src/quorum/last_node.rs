@@ -31,7 +31,7 @@ impl QuorumState {
         if spared.is_some() {
             let heard_us =
                 |peer: &Peer| Some(cx.node_index(&peer.name)) == spared && self.answered_by(cx, peer).is_some();
-            return spared.filter(|_| leaves || !cx.peers.values().any(heard_us));
+            return if leaves || !cx.peers.values().any(heard_us) { spared } else { None };
         }
         let alone = leaves && self.knows_promises(cx) && leaves_one_node(cx);
         let last = cx.peers.values().find(|peer| alone && stays(peer)).map(|peer| cx.node_index(&peer.name));

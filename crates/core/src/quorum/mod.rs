@@ -1,6 +1,7 @@
 //! This node's quorum state: the rule in force, the replies of the other voters, and the lease (decision 42).
 //!
-//! Used only with a witness or a third node. See vote.rs for the types that voters exchange.
+//! Used only with a witness or a third node. See [`systole_types::vote`] for the types that voters exchange, and
+//! cluster/quorum.rs for how its decisions are applied.
 
 mod ballot;
 mod challenge;
@@ -39,7 +40,7 @@ pub(crate) struct QuorumState {
     /// The first heartbeat that announced the current rule number.
     #[serde(default)]
     announced: Option<Sequence>,
-    /// The peer's latest rule number, if the peer supports [`Rule::in_force`](crate::Rule::in_force).
+    /// The peer's latest rule number, if the peer supports [`in_force`](systole_types::vote::QuorumRule::in_force).
     #[serde(default)]
     peer_number: Option<u64>,
     disk: RulePersistence,
@@ -68,7 +69,7 @@ pub(crate) struct QuorumState {
     /// Whether this node may run without quorum, because an operator forced it or all peers shut down cleanly.
     #[serde(rename = "vouched")]
     overridden: bool,
-    /// Whether `vouched` is set because the last peer gave up its vote at shutdown.
+    /// Whether `overridden` is set because the last peer gave up its vote at shutdown.
     #[serde(default)]
     spared: bool,
     /// The value to announce as [`Vote::isolated`]. `rejoined` is the first heartbeat sent after it was last cleared.

@@ -29,7 +29,7 @@ impl QuorumState {
             ThirdVoter::Daemon(name) => Some((name.to_string(), self.witness.out)),
             ThirdVoter::Store { name, .. } => {
                 let barred = self.store.barred.then_some(&cx.settings.me);
-                let won = cx.partner().filter(|_| self.store.won).map(|peer| &peer.name);
+                let won = if self.store.won { cx.partner().map(|peer| &peer.name) } else { None };
                 Some((name.clone(), barred.or(won).map(|node| cx.node_index(node))))
             }
         };

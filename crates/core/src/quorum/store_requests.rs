@@ -47,9 +47,16 @@ impl QuorumState {
             None => look_every,
         };
         if row.asked_at.is_none_or(|at| cx.clock.due(at + pause)) {
-            let purpose = wanted.filter(|_| create.is_some()).unwrap_or(StoreIntent::Look);
-            (self.store.asked, self.store.asked_at) = (Some(purpose), Some(cx.clock.now));
-            self.store.floor = self.store.newest.filter(|_| cx.uses_extended_votes()).map_or(0, |it| it.number);
+            let purpose = match wanted {
+                Some(intent) if create.is_some() => intent,
+                _ => StoreIntent::Look,
+            };
+            self.store.asked = Some(purpose);
+            self.store.asked_at = Some(cx.clock.now);
+            self.store.floor = match self.store.newest {
+                Some(head) if cx.uses_extended_votes() => head.number,
+                _ => 0,
+            };
             outbox.push(Output::Question(NetworkRequest::Store { create }));
         } else if wanted.is_none() {
             self.request_challenge(cx, outbox);
@@ -130,7 +137,7 @@ impl QuorumState {
             self.by_witness = Some(asked_at);
             self.challenges.error = None;
         }
-        let rolled_back = self.store.rolled_back.filter(|_| before.rolled_back.is_none());
+        let rolled_back = if before.rolled_back.is_none() { self.store.rolled_back } else { None };
         if rolled_back.is_some() || before.newest.is_some_and(|before| before.identity != newest.identity) {
             self.challenges.void();
         }

@@ -81,7 +81,8 @@ impl StoreView {
             && purpose != StoreIntent::Repair
             && before.is_some_and(|before| before.identity == newest.identity)
         {
-            (self.barred, self.won) = (false, self.won || purpose == StoreIntent::Win);
+            self.barred = false;
+            self.won |= purpose == StoreIntent::Win;
             return true;
         }
         if before != Some(newest) {

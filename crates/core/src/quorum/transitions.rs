@@ -36,8 +36,8 @@ impl QuorumState {
     pub(super) fn read_peer_number(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let Some(peer) = cx.partner().filter(|peer| peer.incarnation.beat.is_some()) else { return };
         let is_known = |number: &u64| peer.incarnation.proof.given || self.peer_number == Some(*number);
-        let number = peer.vote(cx.settings).filter(|_| peer.shares_extended_votes(cx)).map(|word| word.number);
-        let number = number.filter(is_known);
+        let vote = if peer.shares_extended_votes(cx) { peer.vote(cx.settings) } else { None };
+        let number = vote.map(|vote| vote.number).filter(is_known);
         let before = self.rule(cx.settings);
         self.peer_number = number;
         self.emit_rule_change(cx, before, outbox);
@@ -56,8 +56,11 @@ impl QuorumState {
 
     /// The identity of the witness, if it is part of the quorum and stores write grants.
     pub(crate) fn witness_identity(&self, cx: RuleContext<'_>) -> Option<u32> {
-        let folder = || self.agreed.store.filter(|_| cx.has_witness_store() && self.is_agreed_store());
-        self.witness.mark.or_else(folder).filter(|_| self.rule(cx.settings) == QuorumRule::Majority)
+        if self.rule(cx.settings) != QuorumRule::Majority {
+            return None;
+        }
+        let store = if cx.has_witness_store() && self.is_agreed_store() { self.agreed.store } else { None };
+        self.witness.mark.or(store)
     }
 
     /// When the regular reply of the witness daemon is overdue, and retries begin.

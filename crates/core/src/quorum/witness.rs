@@ -95,8 +95,10 @@ impl WitnessVoter {
         self.said = Sequence(self.said.0.saturating_add(1));
         let folder = self.grants.as_ref().map(|book| StoreHead { identity: book.identity, number: 0 });
         let told = |word: &GrantAnnouncement| {
-            let line =
-                *self.grants.as_ref()?.terms.get(&word.replica).filter(|_| word.asks == GrantRequest::Arbiter)?;
+            if word.asks != GrantRequest::Arbiter {
+                return None;
+            }
+            let line = *self.grants.as_ref()?.terms.get(&word.replica)?;
             Some(GrantAnnouncement { replica: word.replica, term: line, asks: GrantRequest::Nobody, in_sync: false })
         };
         let vote = Some(Vote { excluded: self.ballot.out, store: folder, ..self.view_of_peer(place, deadtime, now) });

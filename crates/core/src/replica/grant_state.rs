@@ -18,11 +18,11 @@ pub(crate) struct GrantState {
     pub(crate) record: GrantRecord,
     /// Whether the peer has every committed write. Not persisted: after a restart it is derived from the term.
     #[serde(rename = "complete")]
-    pub(crate) in_sync: bool,
+    pub(super) in_sync: bool,
 }
 
 impl GrantState {
-    pub(crate) fn booted(me: NodeIndex, record: GrantRecord) -> GrantState {
+    pub(super) fn booted(me: NodeIndex, record: GrantRecord) -> GrantState {
         GrantState { me, record, in_sync: record.term.number > 0 && matches!(record.term.grant, WriteGrant::Both(_)) }
     }
 
@@ -30,20 +30,20 @@ impl GrantState {
         GrantAnnouncement { replica: copy, term: self.record.term, asks: self.record.asks, in_sync: self.in_sync }
     }
 
-    pub(crate) fn has_grant(&self) -> bool {
+    pub(super) fn has_grant(&self) -> bool {
         self.record.term.grant == WriteGrant::Of(self.me)
     }
 
-    pub(crate) fn own_grant(&self) -> WriteGrant {
+    pub(super) fn own_grant(&self) -> WriteGrant {
         WriteGrant::Of(self.me)
     }
 
-    pub(crate) fn is_stale(&self) -> bool {
+    pub(super) fn is_stale(&self) -> bool {
         self.record.term.grant == WriteGrant::Of(self.other())
     }
 
     /// The arbiter of the current term. `None` while one node has the grant.
-    pub(crate) fn arbiter(&self) -> Option<GrantArbiter> {
+    pub(super) fn arbiter(&self) -> Option<GrantArbiter> {
         if let WriteGrant::Both(arbiter) = self.record.term.grant { Some(arbiter) } else { None }
     }
 
@@ -69,7 +69,7 @@ impl GrantState {
 
     /// The new record, if the peer's announcement changes it. A node that `holds` the group never gives the peer the
     /// grant.
-    pub(crate) fn on_announcement(&self, other: GrantAnnouncement, holds: bool) -> Option<GrantRecord> {
+    pub(super) fn on_announcement(&self, other: GrantAnnouncement, holds: bool) -> Option<GrantRecord> {
         let GrantRecord { term: line, asks, aside } = self.record;
         // A node that lost its state may have lost its data too, so accept a favourable term only if it directly
         // follows ours.
@@ -113,29 +113,29 @@ impl GrantState {
 
     /// Takes the grant in the next term. If a primary does so on a timeout alone, a standby across the partition seizes
     /// a higher term and wins.
-    pub(crate) fn take_next_term(&self) -> GrantRecord {
+    pub(super) fn take_next_term(&self) -> GrantRecord {
         self.adopt(self.next(WriteGrant::Of(self.me)))
     }
 
     /// Takes the grant without proof of safety, for an operator's override or `alone=yes`.
-    pub(crate) fn seize(&self, above: u64) -> GrantRecord {
+    pub(super) fn seize(&self, above: u64) -> GrantRecord {
         let number = (self.record.term.number.max(above) / JUMP + 2) * JUMP + u64::from(self.me.0);
         self.adopt(GrantTerm { number, grant: WriteGrant::Of(self.me) })
     }
 
     /// Gives the grant back. The peer must know the current term, or it would not accept the next one.
-    pub(crate) fn return_grant(&self, other: GrantAnnouncement, arbiter: GrantArbiter) -> Option<GrantRecord> {
+    pub(super) fn return_grant(&self, other: GrantAnnouncement, arbiter: GrantArbiter) -> Option<GrantRecord> {
         let both = self.has_grant() && self.in_sync && other.term == self.record.term;
         both.then(|| self.adopt(self.next(WriteGrant::Both(arbiter))))
     }
 
     /// Switches to standalone if this node has the grant. Returns whether it may commit without its replica.
-    pub(crate) fn go_standalone(&mut self) -> bool {
+    pub(super) fn go_standalone(&mut self) -> bool {
         self.in_sync &= !self.has_grant();
         self.has_grant()
     }
 
-    pub(crate) fn written(&mut self, record: GrantRecord) {
+    pub(super) fn written(&mut self, record: GrantRecord) {
         let inherits = record.term == self.next(WriteGrant::Of(self.me));
         let changed = record.term != self.record.term;
         if changed && !inherits {

@@ -28,7 +28,10 @@ impl ManagedGroup {
     }
 
     pub(crate) fn add_replica_details(&self, cx: RuleContext<'_>, status: &mut ReplicationStatus) {
-        let fit = self.replica_and_peer(cx).and_then(|(copy, _)| copy.seen.fit.filter(|_| copy.seen.trouble.is_none()));
+        let fit = match self.replica_and_peer(cx) {
+            Some((copy, _)) if copy.seen.trouble.is_none() => copy.seen.fit,
+            _ => None,
+        };
         status.details = self.replica_details(cx);
         status.connected = fit.is_some_and(|(_, fit)| fit != SyncState::Unknown);
         status.blocked = self.switchover_blocker(cx).is_some();

@@ -1,6 +1,6 @@
 //! This node's state for each group with replicated data (decision 43).
 //!
-//! See grant.rs for the write grant and the other types that the nodes exchange.
+//! See [`systole_types::grant`] for the write grant, and cluster/replicas.rs for how the decisions are applied.
 
 mod eligibility;
 pub(crate) mod grant_state;

@@ -60,7 +60,7 @@ impl ManagedGroup {
 pub(crate) fn why_grant_is_pending(cluster: &Cluster, index: usize) -> Option<String> {
     let (copy, peer) = cluster.groups[index].replica_and_peer(cluster.context())?;
     // An operator's override restarts the timeout, however long the group has already waited.
-    let overridden_at = asked_at(cluster, index).filter(|_| copy.grant_override.is_some());
+    let overridden_at = if copy.grant_override.is_some() { asked_at(cluster, index) } else { None };
     let since = copy.changed.max(cluster.groups[index].explanation.since).max(overridden_at.unwrap_or_default());
     if copy.grant_override.is_some() && !cluster.clock.due(since + cluster.deadtime())
         || !cluster.clock.due(since + GRANT_RESPONSE_TIMEOUT * 3)
@@ -91,6 +91,8 @@ pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<Replicat
     let word = copy.announcement_of(peer);
     let agreed = word.is_some_and(|word| word.term == copy.term());
     let frozen = !copy.is_standalone() && copy.should_go_standalone(cluster, index, peer);
+    let why_pending = why_grant_is_pending(cluster, index);
+    let why_frozen = if frozen { why_pending } else { None };
     Some(ReplicationStatus {
         number: copy.term().number,
         right: [(standing.has_grant(), &cluster.settings.me), (standing.is_stale(), &peer.name)]
@@ -100,7 +102,7 @@ pub(crate) fn replica_status(cluster: &Cluster, index: usize) -> Option<Replicat
         agreed,
         complete: copy.is_in_sync(peer),
         behind_bytes: copy.seen.fit.and_then(|(_, fit)| if let SyncState::Behind(by) = fit { Some(by) } else { None }),
-        frozen: why_grant_is_pending(cluster, index).filter(|_| frozen).or_else(|| copy.standalone_failure()),
+        frozen: why_frozen.or_else(|| copy.standalone_failure()),
         outdated: cluster.groups[index].why_replica_is_stale(cluster.context()),
         trouble: copy.seen.trouble.clone(),
         details: Vec::new(),

@@ -94,7 +94,10 @@ impl LocalReplica {
     /// stale.
     pub(super) fn should_go_standalone(&self, cluster: &Cluster, index: usize, peer: &Peer) -> bool {
         let group = &cluster.groups[index];
-        let stays = group.hold().filter(|_| self.seen.writes && cluster.fitness(index) != Fitness::NoCarrier);
+        let stays = match group.hold() {
+            Some(hold) if self.seen.writes && cluster.fitness(index) != Fitness::NoCarrier => Some(hold),
+            _ => None,
+        };
         let tried = |up: bool| up || cluster.clock.due(group.explanation.since + STANDALONE_DELAY);
         self.has_waiting_handler() && !group.is_stopping()
             || stays.is_some_and(|hold| peer.is_gone_or_failing(cluster) || self.has_lost_replica() && tried(hold.up))
@@ -208,7 +211,8 @@ pub(crate) fn plan_role(cluster: &Cluster, index: usize) -> Option<RolePlan> {
     // A peer that is several terms behind has lost its state, and perhaps its data too.
     let lags = copy.announcement_of(peer).is_some_and(|word| word.term.number + 1 < copy.term().number);
     let both = if copy.seen.writes { role == ReplicaRole::Synchronous } else { cluster.groups[index].is_free() };
-    match copy.sync_state().filter(|_| role == copy.role()) {
+    let sync_state = if role == copy.role() { copy.sync_state() } else { None };
+    match sync_state {
         _ if role == ReplicaRole::Standalone => _ = standing.go_standalone(),
         _ if copy.is_origin() => standing.in_sync = false,
         _ if lags => standing.in_sync = false,

@@ -4,7 +4,7 @@ use super::world::{KEY, TestCluster, secs};
 use systole_types::{ClaimState, ClusterRequest, GroupId, Input};
 
 #[test]
-fn what_was_blocked_goes_on_when_it_has_ended_after_all() {
+fn blocked_group_recovers_when_its_resource_exits() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let group = GroupId::of_key(KEY);
     world.input("a", Input::EndedAfterAll { group });

@@ -10,7 +10,7 @@ fn decision(world: &TestCluster, node: &str) -> GroupDecision {
 }
 
 #[test]
-fn a_takeover_from_a_silent_node_knows_each_moment_of_the_silence() {
+fn failover_records_its_detection_timeline() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.probe = ArpProbeMode::On;
     for node in ["a", "b"] {
@@ -34,7 +34,7 @@ fn a_takeover_from_a_silent_node_knows_each_moment_of_the_silence() {
 }
 
 #[test]
-fn a_planned_move_knows_who_asked_and_who_let_go() {
+fn switchover_records_its_request_and_release() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let asked = world.now;
     world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });

@@ -45,7 +45,7 @@ fn incomplete_or_replayed_crash_notice_is_ignored() {
 
 /// A premature heartbeat would claim a running group whose address the kernel has already removed.
 #[test]
-fn after_a_stall_nothing_is_said_before_it_is_known_that_the_address_expired() {
+fn no_heartbeat_is_sent_after_a_stall_until_address_expiry_is_known() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let before = world.send_times("a").len();
     world.now = world.now + secs(12);

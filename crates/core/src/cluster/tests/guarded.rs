@@ -6,7 +6,7 @@ use systole_types::api::output::Assertion;
 use systole_types::{ClaimState, Event, Input, JobKind, Output};
 
 #[test]
-fn a_start_against_a_living_holder_is_not_given_out() {
+fn guard_blocks_a_start_while_a_peer_is_active() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let now = world.now;
     let core = world.node("b").core.as_mut().unwrap();
@@ -37,7 +37,7 @@ fn a_start_against_a_living_holder_is_not_given_out() {
 }
 
 #[test]
-fn a_message_under_a_number_of_before_is_not_sent() {
+fn guard_blocks_a_reused_sequence_number() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let now = world.now;
     let core = world.node("b").core.as_mut().unwrap();

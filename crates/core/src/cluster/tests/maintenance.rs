@@ -80,7 +80,7 @@ fn cancelled_inspection_after_maintenance_is_repeated() {
 }
 
 #[test]
-fn it_is_refused_where_it_would_not_hold() {
+fn maintenance_is_refused_if_it_cannot_be_guaranteed() {
     let mut world = TestCluster::settled(&["a", "b"]);
     refused(&mut world, "a", maintain(24 * 3600 + 1), "24 h");
     refused(&mut world, "a", maintain(0), "between 1 s");
@@ -102,7 +102,7 @@ fn it_is_refused_where_it_would_not_hold() {
 }
 
 #[test]
-fn a_refusal_leaves_the_maintenance_of_before() {
+fn refusal_restores_the_previous_maintenance() {
     let mut world = TestCluster::settled(&["a", "b"]);
     on(&mut world, "a", 600);
     world.earlier.insert(name("b"));

@@ -22,7 +22,7 @@ fn standby_just_after_a_heal_waits_for_the_other_to_show_that_it_hears_us() {
 /// Mixing the order of preference with the order of names would give a cycle (d, a, b, d), in which no node has
 /// priority.
 #[test]
-fn of_four_nodes_with_two_kinds_of_files_that_all_wish_one_goes_first() {
+fn one_of_four_nodes_starts_despite_different_configurations() {
     let mut world = TestCluster::new(&["a", "b", "c", "d"]);
     world.files =
         Some(|me| if matches!(me, "a" | "d") { (["d", "a", "b", "c"], 1) } else { (["c", "b", "a", "d"], 2) });

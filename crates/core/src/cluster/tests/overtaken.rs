@@ -45,7 +45,7 @@ fn each_is_told_of_the_others_future(world: &mut TestCluster, asks: bool) {
 }
 
 #[test]
-fn two_that_hear_each_other_need_no_verdict_to_get_past_such_numbers() {
+fn connected_nodes_recover_from_forged_numbers_before_deadtime() {
     let mut world = TestCluster::settled(&["a", "b"]);
     each_is_told_of_the_others_future(&mut world, false);
     world.run(secs(60));
@@ -57,7 +57,7 @@ fn two_that_hear_each_other_need_no_verdict_to_get_past_such_numbers() {
 
 /// Forged numbers must not make two nodes reject each other for ever, which would be a permanent split brain.
 #[test]
-fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again() {
+fn partitioned_nodes_recover_from_forged_numbers() {
     for asks in [false, true] {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.partition("a", "b", true);
@@ -72,7 +72,7 @@ fn two_that_took_each_other_for_dead_and_were_told_such_numbers_become_one_again
 
 /// A node that reuses a generation must not be rejected for ever.
 #[test]
-fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
+fn reused_generation_is_accepted_after_a_shutdown() {
     // The new sequence numbers are below the earlier ones in the first case, and above them in the second.
     for (chance, life) in [(0, 102), (1 << 20, 101)] {
         let mut world = TestCluster::settled(&["a", "b"]);
@@ -80,7 +80,7 @@ fn a_node_that_left_and_begins_the_same_life_again_is_heard() {
         world.run(secs(20));
         // The node's disk was restored from a backup.
         let b = world.node("b");
-        b.generation = b.generation - 1;
+        b.generation -= 1;
         b.chance = chance;
         world.boot("b");
         let back = |e: &Event| matches!(e, Event::PeerRestarted { .. } | Event::PeerReturned { .. });
@@ -99,7 +99,7 @@ fn reused_generation_is_accepted_over_a_one_way_link() {
     world.ask("b", ClusterRequest::Shutdown);
     world.run(secs(1));
     let b = world.node("b");
-    b.generation = b.generation - 1;
+    b.generation -= 1;
     b.chance = 1 << 20;
     world.cut_from("a", "b");
     world.boot("b");
@@ -111,7 +111,7 @@ fn reused_generation_is_accepted_over_a_one_way_link() {
 
 /// A higher epoch must be remembered after the incarnation that announced it has ended.
 #[test]
-fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
+fn epochs_seen_while_active_count_at_the_next_start() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.power_cut("a");
     world.until(secs(15), "b serves", |w| w.serves("b"));
@@ -133,7 +133,7 @@ fn what_a_holder_heard_of_epochs_counts_when_it_takes_the_group_again() {
 
 /// The peer releases the group, restarts and takes it again, all before this node can start it.
 #[test]
-fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
+fn release_is_ignored_while_a_newer_incarnation_is_pending() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });
     world.until(secs(2), "a has released it", |w| w.here("a") == ClaimState::Idle);
@@ -151,7 +151,7 @@ fn what_a_former_life_released_is_not_taken_while_a_newer_one_speaks() {
 
 /// Since that release, the peer may have declared this node dead and taken the group back.
 #[test]
-fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() {
+fn release_is_ignored_if_the_peer_misses_our_heartbeats() {
     for hears_us in [true, false] {
         let mut world = TestCluster::settled(&["a", "b"]);
         world.partition("a", "b", true);
@@ -167,7 +167,7 @@ fn what_was_released_to_this_node_by_one_that_no_longer_hears_it_is_not_taken() 
 /// A request on the LAN can overtake a `Want` heartbeat on the serial link. Acknowledging the request could let both
 /// nodes start the group.
 #[test]
-fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
+fn liveness_request_is_not_acknowledged_as_a_heartbeat() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let named = |w: &TestCluster| w.core("b").beat().acks[0].sequence;
     let before = named(&world);
@@ -184,7 +184,7 @@ fn a_question_is_no_sign_that_the_beat_before_it_was_heard() {
 /// The first version acknowledges requests like heartbeats, so a `Want` still queued on the serial link seems
 /// acknowledged. The peer has only seen the earlier release, so both nodes could start the group.
 #[test]
-fn an_earlier_version_that_names_a_question_has_not_heard_the_wish_before_it() {
+fn earlier_versions_ack_of_a_request_does_not_confirm_a_want() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.earlier.insert(name("b"));
     world.beatless = Some(LINKS[0]);

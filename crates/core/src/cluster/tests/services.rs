@@ -78,7 +78,7 @@ fn fails_wherever_it_runs(
 }
 
 #[test]
-fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_ten_seconds() {
+fn group_failing_on_both_nodes_is_retried_in_turn_within_ten_seconds() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let failed = fails_wherever_it_runs(&mut world, &["a", "b"], millis(100), secs(3600));
     let pauses: Vec<Duration> = failed.windows(2).map(|two| two[1].since(two[0])).collect();
@@ -97,7 +97,7 @@ fn what_fails_on_both_is_tried_on_both_in_turn_and_never_waits_for_longer_than_t
 
 /// The peer's last accepted claim says that the group failed there too, but a newer heartbeat is still deferred.
 #[test]
-fn a_node_on_which_it_failed_waits_for_a_word_of_the_other_that_is_not_believed_yet() {
+fn retry_waits_for_an_unconfirmed_message_of_the_peer() {
     let mut world = TestCluster::settled(&["a", "b"]);
     dies_as_long_as_it_runs_on(&mut world, "a");
     world.until(secs(1), "b serves", |w| w.serves("b"));
@@ -123,7 +123,7 @@ fn a_failure_of_what_does_not_run_here_changes_nothing() {
 
 /// A cancelled start may have started some of the resources.
 #[test]
-fn what_a_start_that_was_given_up_has_left_is_stopped_before_anybody_else_starts_it() {
+fn cancelled_start_is_cleaned_up_before_a_peer_starts() {
     let mut world = TestCluster::new(&["a", "b"]);
     world.boot("a");
     world.boot("b");

@@ -45,7 +45,7 @@ fn failed_warm_service_is_restarted_after_a_switchover() {
 }
 
 #[test]
-fn one_that_dies_while_the_group_is_given_away_is_started_before_it_is_taken_again() {
+fn warm_service_that_dies_during_a_release_is_restarted_first() {
     let mut world = warm_pair();
     let started = world.nodes[&name("a")].starts;
     world.power_cut("b");
@@ -63,7 +63,7 @@ fn one_that_dies_while_the_group_is_given_away_is_started_before_it_is_taken_aga
 }
 
 #[test]
-fn what_failed_during_a_maintenance_and_was_given_up_there_is_not_ready() {
+fn service_that_failed_during_maintenance_is_not_ready_after_a_release() {
     for lapses_first in [true, false] {
         let mut world = warm_pair();
         world.ask("a", ClusterRequest::Maintain { groups: vec![], for_ms: Some(60_000), why: String::new() });
@@ -84,7 +84,7 @@ fn what_failed_during_a_maintenance_and_was_given_up_there_is_not_ready() {
 }
 
 #[test]
-fn who_cannot_stop_all_of_a_group_stops_its_warm_services_and_leaves() {
+fn shutdown_stops_warm_services_despite_a_failed_stop() {
     for all_is_stuck in [false, true] {
         let mut world = warm_pair();
         world.node("a").stuck = true;
@@ -129,7 +129,7 @@ fn recurring_stray_resource_fails_the_standby() {
 }
 
 #[test]
-fn what_failed_too_often_and_may_be_tried_at_once_does_not_count_as_ready() {
+fn failed_warm_service_is_not_ready_after_an_immediate_retry() {
     let mut world = warm_pair();
     let group = &mut world.node("b").core.as_mut().unwrap().groups[0];
     for failure in 0..4 {

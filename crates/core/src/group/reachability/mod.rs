@@ -39,11 +39,11 @@ pub(crate) enum OutsideHostKind {
 }
 
 impl ReachComparison {
-    pub(crate) fn more(&self) -> u16 {
+    pub(super) fn more(&self) -> u16 {
         self.theirs.saturating_sub(self.ours)
     }
 
-    pub(crate) fn reason(self) -> StopReason {
+    pub(super) fn reason(self) -> StopReason {
         match self.of {
             OutsideHostKind::Pings => StopReason::FewerPings { ours: self.ours, theirs: self.theirs },
             OutsideHostKind::Router | OutsideHostKind::Neighbours => StopReason::CutOff,
@@ -52,12 +52,12 @@ impl ReachComparison {
 
     /// Returns the cap on the backoff before a move. A node that reaches no neighbour serves no client, so that move
     /// gets no backoff. Missing some ping nodes is less urgent.
-    pub(crate) fn max_delay(self, keepalive: Duration) -> Duration {
+    pub(super) fn max_delay(self, keepalive: Duration) -> Duration {
         if self.of == OutsideHostKind::Pings { Duration::MAX } else { self.min_delay(keepalive) }
     }
 
     /// Returns how long the difference must last before the group moves.
-    pub(crate) fn min_delay(self, keepalive: Duration) -> Duration {
+    pub(super) fn min_delay(self, keepalive: Duration) -> Duration {
         match self.of {
             OutsideHostKind::Pings => keepalive * BEATS,
             OutsideHostKind::Router => ROUTER_LASTS.max(keepalive * BEATS_OUTSIDE),
@@ -68,7 +68,7 @@ impl ReachComparison {
 
 impl Cluster {
     /// Compares the reachability of this node and the peer. Returns `None` unless both are known.
-    pub(crate) fn compare_reach(&self, peer: &Peer, group: &ManagedGroup) -> Option<ReachComparison> {
+    pub(super) fn compare_reach(&self, peer: &Peer, group: &ManagedGroup) -> Option<ReachComparison> {
         if let Some(ours) = self.pings.count() {
             return Some(ReachComparison { ours, theirs: peer.reached()?, of: OutsideHostKind::Pings });
         }
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Records, for a running group, how many more hosts the best eligible peer reaches.
-    pub(crate) fn watch_reach(&mut self, index: usize) {
+    pub(super) fn watch_reach(&mut self, index: usize) {
         if self.groups[index].claim_state() != ClaimState::Running {
             return;
         }
@@ -113,7 +113,7 @@ impl Cluster {
     /// Updates the reachability history when a peer releases the group to this node.
     ///
     /// Returns true if that peer is the home node and reaches fewer hosts, so that a failback is due later.
-    pub(crate) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
+    pub(super) fn note_reach_of(&mut self, index: usize, proof: &SafeToTake) -> bool {
         let now = self.clock.now;
         let deadtime = self.deadtime();
         let Some(giver) = proof.releaser().and_then(|node| self.peers.get(node)) else { return false };

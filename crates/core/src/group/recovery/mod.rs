@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Periodically inspects a group that failed during maintenance. An operator may have fixed it, or the inspection
     /// at the end of the maintenance may have been cancelled.
-    pub(crate) fn recheck_deferred_failure(&mut self, index: usize) {
+    pub(super) fn recheck_deferred_failure(&mut self, index: usize) {
         let now = self.clock.now;
         let group = &mut self.groups[index];
         let idle = group.job.is_none() && self.incarnation.hands.up;
@@ -101,7 +101,7 @@ impl Cluster {
     }
 
     /// Clears the failed state of a group once its retry time has come.
-    pub(crate) fn age_failures(&mut self, index: usize) {
+    pub(super) fn age_failures(&mut self, index: usize) {
         if self.groups[index].failures.failed.is_none() || self.clock.stalls.draining {
             return;
         }
@@ -123,14 +123,14 @@ impl Cluster {
     }
 
     /// Returns whether a peer holds the group and has carrier.
-    pub(crate) fn is_served_elsewhere(&self, index: usize) -> bool {
+    pub(super) fn is_served_elsewhere(&self, index: usize) -> bool {
         let id = self.groups[index].settings.id;
         let serves = |p: &Peer| p.claim(id).is_some_and(|c| c.state.is_held() && c.fitness != Fitness::NoCarrier);
         self.peers.values().any(serves) || self.legacy_peer().is_some() && legacy::legacy_peer_holds(self, index)
     }
 
     /// Returns whether every peer is down or has reported that it cannot run the group.
-    pub(crate) fn is_nobody_else_able(&self, index: usize) -> bool {
+    pub(super) fn is_nobody_else_able(&self, index: usize) -> bool {
         let id = self.groups[index].settings.id;
         !self.peers.values().any(|p| is_unknown(p) || p.holds(id) || p.is_fit(id))
     }
@@ -172,8 +172,8 @@ pub(super) fn knows_all_peer_claims(peers: &Peers) -> bool {
 /// Explains the group's current state, for `status`.
 pub(crate) fn explain_state(cx: RuleContext<'_>, index: usize) -> String {
     let group = &cx.groups[index];
-    let lacks =
-        group.missing_interface.clone().filter(|_| !group.claim_state().is_held()).or_else(|| group.awaits_lead());
+    let missing_interface = if group.claim_state().is_held() { None } else { group.missing_interface.clone() };
+    let lacks = missing_interface.or_else(|| group.awaits_lead());
     let why = lacks.as_ref().or(group.explanation.refusal.as_ref()).unwrap_or(&group.explanation.why).clone();
     // Mention a failed warm start even though the group runs: the same cause will affect the standbys.
     let why = match &group.warm.alone {

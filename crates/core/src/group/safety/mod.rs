@@ -196,11 +196,14 @@ impl SafetyCheck<'_> {
         let cluster = self.cluster;
         let mut peers = self.cluster.peers.values();
         let silent = peers.clone().find(|peer| matches!(peer.presence, PeerPresence::Dead(_)))?;
-        let giver = peers.find(|peer| peer.is_alive()).filter(|_| cluster.rule() == QuorumRule::Majority)?;
-        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }));
-        ground.filter(|_| {
-            quorum::misses_too(cluster.context(), giver, silent) && !silent.is_blocked(self.group.settings.id)
-        })
+        let giver = peers.find(|peer| peer.is_alive())?;
+        if cluster.rule() != QuorumRule::Majority {
+            return None;
+        }
+        let ground = self.examine(giver).ok().filter(|ground| matches!(ground, StartEvidence::Released { .. }))?;
+        let is_safe =
+            quorum::misses_too(cluster.context(), giver, silent) && !silent.is_blocked(self.group.settings.id);
+        is_safe.then_some(ground)
     }
 
     fn examine(&self, peer: &Peer) -> Result<StartEvidence, StartBlocker> {
@@ -290,7 +293,8 @@ impl SafetyCheck<'_> {
             ArpProbeProgress::Said(ArpProbeResult::Useless { .. }) | ArpProbeProgress::Unasked => ArpEvidence::Nothing,
         };
         let down = peer.is_shown_down(&self.cluster.network);
-        let cut = peer.links.carrier_loss.as_ref().filter(|_| down && peer.is_dead_by(TimeoutReason::Powerless));
+        let lost_power = down && peer.is_dead_by(TimeoutReason::Powerless);
+        let cut = if lost_power { peer.links.carrier_loss.as_ref() } else { None };
         if cut.is_none() && !self.group.is_ordered_here() {
             self.check_maintenance_addresses(peer, wire)?;
         }

@@ -11,7 +11,7 @@ use systole_types::time::Moment;
 
 impl ManagedGroup {
     /// Returns the job that releases the group. `Yield` leaves the warm services running.
-    pub(crate) fn stop_kind(&self) -> JobKind {
+    pub(super) fn stop_kind(&self) -> JobKind {
         if self.settings.warm { JobKind::Yield } else { JobKind::Stop }
     }
 
@@ -23,19 +23,19 @@ impl ManagedGroup {
     }
 
     /// Starts the warm services.
-    pub(crate) fn warm_up(&mut self) -> GroupStep {
+    pub(super) fn warm_up(&mut self) -> GroupStep {
         self.warm.state = WarmState::Warming;
         GroupStep::job(JobKind::Warm)
     }
 
     /// Stops the warm services.
-    pub(crate) fn cool_down(&mut self) -> GroupStep {
+    pub(super) fn cool_down(&mut self) -> GroupStep {
         self.warm.state = WarmState::Cooling;
         GroupStep::job(JobKind::Cool)
     }
 
     /// Records that a warm service failed while the group was stopping. It is restarted after the stop.
-    pub(crate) fn lose_warmth(&mut self, now: Moment) {
+    pub(super) fn lose_warmth(&mut self, now: Moment) {
         if self.warm.state == WarmState::Warm {
             self.failures.note(&self.settings.retries, self.warm.since.unwrap_or(now), now);
             self.warm.state = WarmState::Unknown;
@@ -84,7 +84,7 @@ impl ManagedGroup {
     }
 
     /// Updates the state of the warm services after any job. Returns a step only for `Warm` and `Cool` jobs.
-    pub(crate) fn warm_job_done(&mut self, kind: JobKind, outcome: &JobOutcome, now: Moment) -> Option<GroupStep> {
+    pub(super) fn warm_job_done(&mut self, kind: JobKind, outcome: &JobOutcome, now: Moment) -> Option<GroupStep> {
         if kind == JobKind::Warm {
             self.warm.alone = if let JobOutcome::Failed { why } = outcome { Some(why.clone()) } else { None };
         }

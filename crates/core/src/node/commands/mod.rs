@@ -29,7 +29,8 @@ impl Cluster {
             ClusterRequest::Status => Some(ClusterResponse::Status(Box::new(report::status(self)))),
             ClusterRequest::Shutdown => {
                 if !self.incarnation.is_leaving() {
-                    (self.incarnation.stage, self.incarnation.leaves_since) = (LifecycleStage::Leaving, self.clock.now);
+                    self.incarnation.stage = LifecycleStage::Leaving;
+                    self.incarnation.leaves_since = self.clock.now;
                     self.emit(Event::ShutdownBegun);
                 }
                 Some(ClusterResponse::Done { said: "shutting down; the groups are released first".into() })

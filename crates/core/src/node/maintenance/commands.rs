@@ -165,7 +165,10 @@ impl Cluster {
         let missing = asked_ones()
             .find(|peer| !peer.is_alive() || !peer.incarnation.proof.given || !self.maintenance.is_followed_by(peer));
         let late = || {
-            let name = &missing.filter(|_| self.clock.due(asked + CONFIRMED_WITHIN))?.name;
+            let name = &missing?.name;
+            if !self.clock.due(asked + CONFIRMED_WITHIN) {
+                return None;
+            }
             Some(format!(
                 "{name} did not confirm the maintenance within {} s and could still take over: it runs an older \
                  version, is busy, or does not receive this node's heartbeats; nothing has changed",

@@ -42,7 +42,7 @@ fn numbers(answers: &[RetransmitResponse]) -> Vec<u64> {
 }
 
 #[test]
-fn a_message_is_said_again_as_it_was_but_not_twice_within_240_ms() {
+fn retransmission_is_unchanged_and_rate_limited() {
     let mut history = history(1..=1000);
     assert_eq!(
         ask(&mut history, 900, 900, 0),
@@ -53,14 +53,14 @@ fn a_message_is_said_again_as_it_was_but_not_twice_within_240_ms() {
 }
 
 #[test]
-fn five_hundred_are_kept_and_older_ones_refused() {
+fn buffer_keeps_500_messages_and_refuses_older_ones() {
     let mut history = history(1..=1000);
     assert_eq!(ask(&mut history, 500, 500, 0), [RetransmitResponse::Gone(Sequence(500), "seqno too low")]);
     assert_eq!(numbers(&ask(&mut history, 501, 501, 0)), [501]);
 }
 
 #[test]
-fn what_was_never_said_is_not_answered() {
+fn unsent_message_is_not_retransmitted() {
     let mut history = history(1..=1000);
     assert_eq!(ask(&mut history, 1001, u64::MAX, 0), []);
     assert_eq!(ask(&mut history, u64::MAX, u64::MAX, 0), []);
@@ -68,7 +68,7 @@ fn what_was_never_said_is_not_answered() {
 }
 
 #[test]
-fn a_request_gets_fifty_and_a_flood_of_requests_no_more() {
+fn at_most_fifty_messages_are_retransmitted_per_window() {
     let mut history = history(1..=1000);
     assert_eq!(numbers(&ask(&mut history, 600, 1000, 0)), (600..650).collect::<Vec<_>>());
     let flood: usize = (0..400).map(|n| ask(&mut history, 600 + n, 600 + n, 100).len()).sum();
@@ -88,7 +88,7 @@ fn refusals_count_as_answers() {
 }
 
 #[test]
-fn beats_with_a_thousand_claims_are_kept_in_smaller_number() {
+fn heartbeats_with_a_thousand_claims_are_kept_in_smaller_number() {
     let claim = Claim { group: GroupId(1), state: ClaimState::Idle, epoch: 0, fitness: Fitness::Fit, to: None };
     let beat = Beat { version: 1, claims: vec![claim; 1000], ..Beat::default() };
     let mut history = RetransmitBuffer::default();

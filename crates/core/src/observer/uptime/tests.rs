@@ -43,7 +43,7 @@ fn a_failure_loop_is_one_period_until_a_run_outlasts_the_others() {
 }
 
 #[test]
-fn a_recalled_period_goes_on_only_if_the_group_ran_on() {
+fn restored_period_continues_only_if_the_group_kept_running() {
     let mut kept = UptimeTracker::default();
     kept.restore(period(Some("a"), 7200, true), at(10));
     let mut gone = kept.clone();
@@ -54,7 +54,7 @@ fn a_recalled_period_goes_on_only_if_the_group_ran_on() {
 }
 
 #[test]
-fn a_peer_is_believed_where_it_knows_more() {
+fn more_accurate_period_of_a_peer_is_adopted() {
     let mut track = UptimeTracker::default();
     track.runs(&node("b"), at(0));
     for (theirs, believed) in [

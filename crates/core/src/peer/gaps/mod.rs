@@ -51,14 +51,15 @@ impl GapTracker {
         self.loss -= self.loss.div_ceil(LOSS_OVER).min(self.loss);
     }
 
-    pub(crate) fn note_probe_gap(&mut self, gap: Duration) {
+    pub(super) fn note_probe_gap(&mut self, gap: Duration) {
         self.probe_gaps = (self.probe_gaps.0.max(ms(gap)), self.probe_gaps.1.max(ms(gap)));
     }
 
     /// Loads the persisted statistics of the last seven days.
-    pub(crate) fn remember(&mut self, observed: ObservedGaps) {
+    pub(super) fn remember(&mut self, observed: ObservedGaps) {
         self.remembered = observed;
-        (self.since, self.probe_gaps.0) = (self.unreported, self.probe_gaps.1);
+        self.since = self.unreported;
+        self.probe_gaps.0 = self.probe_gaps.1;
     }
 
     /// The longest gaps of the last seven days, including those not yet persisted.

@@ -56,7 +56,7 @@ fn loss_is_learnt_and_forgotten_again() {
 }
 
 #[test]
-fn more_than_half_the_verdict_time_is_a_near_miss() {
+fn gap_above_half_the_timeout_is_a_near_miss() {
     let mut gaps = GapTracker::default();
     gaps.note(ms(400), 0, ms(800));
     gaps.note(ms(401), 0, ms(800));

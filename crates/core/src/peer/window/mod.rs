@@ -68,7 +68,7 @@ pub(crate) struct ReceiveWindow {
 
 impl ReceiveWindow {
     /// Classifies a sequence number without recording it.
-    pub(crate) fn place(&self, number: Sequence) -> SequencePosition {
+    pub(super) fn place(&self, number: Sequence) -> SequencePosition {
         match self.last {
             Some(last) if number.0 <= last && self.missing.contains_key(&number.0) => SequencePosition::Late,
             Some(last) if number.0 <= last => SequencePosition::Repeated,
@@ -77,12 +77,12 @@ impl ReceiveWindow {
     }
 
     /// Whether the number jumps further ahead than is plausible for a live peer.
-    pub(crate) fn is_far(&self, number: Sequence) -> bool {
+    pub(super) fn is_far(&self, number: Sequence) -> bool {
         number.0.saturating_sub(self.last().0) > JUMP_MAX
     }
 
     /// Whether the jump is small enough for the skipped messages to be accepted later.
-    pub(crate) fn is_near(&self, number: Sequence) -> bool {
+    pub(super) fn is_near(&self, number: Sequence) -> bool {
         number.0.saturating_sub(self.last().0) <= MISSING_MAX
     }
 
@@ -124,11 +124,11 @@ impl ReceiveWindow {
     }
 
     /// Whether any message of this incarnation has arrived.
-    pub(crate) fn has_begun(&self) -> bool {
+    pub(super) fn has_begun(&self) -> bool {
         self.last.is_some()
     }
 
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.missing.is_empty()
     }
 
@@ -138,14 +138,14 @@ impl ReceiveWindow {
     }
 
     /// Stops waiting for all missing messages, as when the peer is gone.
-    pub(crate) fn forget_missing(&mut self) {
+    pub(super) fn forget_missing(&mut self) {
         self.missing.clear();
         self.asked = false;
     }
 
     /// The number to acknowledge now, if one has become due. `trigger` (0 to 9) spreads the acknowledgements of several
     /// nodes. An acknowledgement says that nothing up to its number is missing, so the highest one stands for all.
-    pub(crate) fn due_ack(&mut self, trigger: u64) -> Option<Sequence> {
+    pub(super) fn due_ack(&mut self, trigger: u64) -> Option<Sequence> {
         let whole = match self.missing.first_key_value() {
             Some((first, _)) => first.saturating_sub(1),
             None => self.last?,
@@ -195,7 +195,7 @@ impl ReceiveWindow {
     }
 
     /// Returns true once when every requested message has arrived or been given up.
-    pub(crate) fn became_complete(&mut self) -> bool {
+    pub(super) fn became_complete(&mut self) -> bool {
         self.is_complete() && std::mem::take(&mut self.asked)
     }
 

@@ -39,9 +39,10 @@ impl QuorumState {
     /// Starts the step that is due. Requests are served one at a time, so none is started that could delay a failover.
     pub(super) fn request_challenge(&mut self, cx: RuleContext<'_>, outbox: &mut OutputQueue) {
         let is_well = |peer: &&Peer| peer.is_alive() && peer.incarnation.proof.given && !self.is_missed(cx, peer);
-        let Some(peer) = cx.partner().filter(is_well).filter(|_| self.witness.trouble.is_none()) else {
+        let Some(peer) = cx.partner().filter(is_well) else { return };
+        if self.witness.trouble.is_some() {
             return;
-        };
+        }
         if let Some(step) = self.due_challenge(cx, peer) {
             self.challenges.asked = Some((step, cx.clock.now));
             outbox.push(Output::Question(NetworkRequest::Challenge { step }));
@@ -55,7 +56,9 @@ impl QuorumState {
         let is_new =
             |theirs: &StoreChallenge| challenges.response.is_none_or(|response| response.value != theirs.value);
         let theirs = peer.vote(cx.settings).and_then(|word| word.challenge).filter(is_new);
-        if let Some(theirs) = theirs.filter(|_| is_due(challenges.unverified_at, self.retry_pause(look_every))) {
+        if let Some(theirs) = theirs
+            && is_due(challenges.unverified_at, self.retry_pause(look_every))
+        {
             return Some(ChallengeStep::Verify(theirs));
         }
         let pause = match challenges.own_passed {
@@ -118,7 +121,10 @@ impl QuorumState {
 
 /// The polling interval and the challenge interval. `None` unless the witness is a store.
 fn challenge_periods(cx: RuleContext<'_>) -> Option<(Duration, Duration)> {
-    match cx.third_voter().filter(|_| cx.uses_extended_votes())? {
+    if !cx.uses_extended_votes() {
+        return None;
+    }
+    match cx.third_voter()? {
         ThirdVoter::Store { look_every, challenge_every, .. } => Some((*look_every, *challenge_every)),
         ThirdVoter::Node | ThirdVoter::Daemon(_) => None,
     }

@@ -113,12 +113,12 @@ fn witness_daemon_prevents_split_brain_despite_loss_and_crashes() {
 }
 
 #[test]
-fn each_deliberate_mistake_of_a_machine_is_found() {
+fn each_injected_bug_is_found_with_a_witness_daemon() {
     mistaken(&[QuorumBug::NoTransit, QuorumBug::Forgetful]).for_each(|game| assert!(play(game).is_err(), "{game:?}"));
 }
 
 #[test]
-fn promises_make_no_second_holder() {
+fn giving_up_a_vote_causes_no_split_brain() {
     let states = play(WITH_PROMISES).unwrap_or_default();
     assert!(states.iter().any(|state| state.nodes[0].spared && state.nodes[0].holds));
 }

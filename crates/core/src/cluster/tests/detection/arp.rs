@@ -21,7 +21,7 @@ fn refusals(world: &TestCluster, word: &str) -> usize {
 }
 
 #[test]
-fn a_dead_owner_is_replaced_as_fast_as_without_the_question() {
+fn arp_probe_does_not_delay_the_failover() {
     let mut took = Vec::new();
     for probe in [ArpProbeMode::Off, ArpProbeMode::On, ArpProbeMode::Warn] {
         let mut world = world(probe);
@@ -40,7 +40,7 @@ fn a_dead_owner_is_replaced_as_fast_as_without_the_question() {
 }
 
 #[test]
-fn nothing_is_taken_while_a_machine_answers_and_at_once_when_it_falls_silent() {
+fn nothing_is_taken_while_a_host_answers_and_at_once_when_it_falls_silent() {
     for serves in [true, false] {
         let mut world = world(ArpProbeMode::On);
         world.arp_result = Some(answered(serves));
@@ -58,7 +58,7 @@ fn nothing_is_taken_while_a_machine_answers_and_at_once_when_it_falls_silent() {
 }
 
 #[test]
-fn one_silent_round_after_an_answer_is_no_silence() {
+fn one_unanswered_round_after_a_reply_is_not_enough() {
     // Each unanswered round simulates a network that is slow for half a second.
     let mut world = world(ArpProbeMode::On);
     world.arp_result = Some(answered(true));
@@ -101,7 +101,7 @@ fn missing_probe_result_blocks_the_failover_and_is_requested_again() {
 }
 
 #[test]
-fn a_planned_move_asks_nobody() {
+fn switchover_sends_no_arp_probe() {
     let mut world = world(ArpProbeMode::On);
     world.arp_result = Some(answered(true));
     world.ask("a", ClusterRequest::Standby { which: GroupSelection::All });

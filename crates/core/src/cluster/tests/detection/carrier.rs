@@ -51,7 +51,7 @@ fn placed(interfaces: &[(&str, bool)], lacks: Option<&str>) -> Input {
 /// An interface, VLAN or bond that appears after the daemon has started is not a failure. Its carrier counts from then
 /// on.
 #[test]
-fn a_group_waits_until_its_address_has_a_place_and_follows_its_cable_from_then_on() {
+fn group_waits_for_a_matching_interface_and_follows_its_carrier() {
     let mut world = TestCluster::new(&["a", "b"]);
     world.boot("a");
     world.input("a", placed(&[], Some("192.0.2.1: no interface here is in its network")));

@@ -43,7 +43,7 @@ fn verdict(world: &mut TestCluster) -> (u64, TimeoutReason) {
 }
 
 #[test]
-fn deadtime_stands_where_it_is_wanted_or_too_little_is_known() {
+fn deadtime_applies_if_configured_or_without_gap_history() {
     let learning = ObservedGaps { worst_ms: 2050, for_s: DAY - 1, probe_gap_ms: 0 };
     let stalls = ObservedGaps { worst_ms: 7000, for_s: DAY, probe_gap_ms: 0 };
     let cases = [
@@ -60,7 +60,7 @@ fn deadtime_stands_where_it_is_wanted_or_too_little_is_known() {
 }
 
 #[test]
-fn a_silence_that_was_survived_makes_the_next_verdict_later() {
+fn observed_gap_lengthens_the_failure_timeout() {
     let mut world = world(FastDead::Auto, QUIET);
     world.stop_process("a", secs(3));
     let alive =

@@ -63,7 +63,7 @@ fn a_neighbour_that_sleeps_counts_for_nothing_beside_a_router() {
 
 /// Clients beyond the router are lost, even if a neighbour answers.
 #[test]
-fn who_is_not_answered_by_the_router_is_not_helped_by_a_neighbour() {
+fn neighbour_does_not_make_up_for_an_unreachable_router() {
     let mut world = world(true);
     lose_network(&mut world, &BOTH);
     world.unrouted.insert(name("a"));
@@ -71,7 +71,7 @@ fn who_is_not_answered_by_the_router_is_not_helped_by_a_neighbour() {
 }
 
 #[test]
-fn nobody_is_asked_in_quiet_times_nor_where_the_files_forbid_it() {
+fn neighbours_are_not_probed_when_healthy_or_disabled() {
     let mut quiet = world(true);
     quiet.loss = 100;
     quiet.run(secs(600));

@@ -76,7 +76,7 @@ fn first_day() -> TestCluster {
 
 /// The cable's signal flaps before any heartbeat has arrived on it.
 #[test]
-fn a_bad_contact_tells_nothing_on_the_first_day_either() {
+fn loose_cable_is_no_power_failure_without_gap_history() {
     let mut world = first_day();
     for power in [PowerSignal::On, PowerSignal::Lost, PowerSignal::On] {
         tell(&mut world, "b", power);
@@ -91,7 +91,7 @@ fn a_bad_contact_tells_nothing_on_the_first_day_either() {
 
 /// With a flapping cable, one slow probe would eventually be mistaken for a power failure.
 #[test]
-fn a_contact_that_comes_and_goes_tells_nothing_before_it_has_held_for_a_while() {
+fn flapping_cable_is_ignored_until_it_is_stable() {
     let timing = Timing::new(millis(200), secs(1), secs(2), secs(30)).unwrap();
     let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
     world.probe = ArpProbeMode::On;
@@ -107,7 +107,7 @@ fn a_contact_that_comes_and_goes_tells_nothing_before_it_has_held_for_a_while() 
 }
 
 #[test]
-fn with_the_fastest_beats_nobody_waits_for_the_answer() {
+fn short_deadtime_does_not_wait_for_the_host_check() {
     let timing = Timing::new(millis(10), millis(20), millis(30), secs(2)).unwrap();
     let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
     world.probe = ArpProbeMode::On;
@@ -118,7 +118,7 @@ fn with_the_fastest_beats_nobody_waits_for_the_answer() {
 
 /// The signal drops instantly, so the peer's last heartbeat can arrive after it.
 #[test]
-fn a_last_word_that_was_on_its_way_does_not_hide_the_power_cut() {
+fn frame_in_flight_does_not_hide_a_power_failure() {
     let mut world = world();
     let before = world.send_times("a").len();
     world.until(secs(3), "a says a beat", |w| w.send_times("a").len() > before);
@@ -129,7 +129,7 @@ fn a_last_word_that_was_on_its_way_does_not_hide_the_power_cut() {
 /// The peer may only have been unplugged briefly. Once its signal is back, the retry of a failed start waits for
 /// deadtime.
 #[test]
-fn once_the_cable_is_live_again_only_the_whole_silence_tells() {
+fn deadtime_applies_once_the_carrier_returns() {
     let mut world = world();
     world.node("b").broken = true;
     world.power_cut("a");
@@ -145,7 +145,7 @@ fn once_the_cable_is_live_again_only_the_whole_silence_tells() {
 }
 
 #[test]
-fn nobody_is_believed_to_have_no_power_without_an_answer() {
+fn power_failure_needs_a_host_check_result() {
     let mut off = TestCluster::with(
         &["a", "b"],
         Timing::new(secs(2), secs(6), secs(10), secs(60)).unwrap().with_fastdead(FastDead::Off),
@@ -173,7 +173,7 @@ fn group_with_data_waits_for_deadtime() {
 }
 
 #[test]
-fn a_cable_that_flaps_has_a_living_machine_examined_once_a_keepalive() {
+fn a_cable_that_flaps_has_a_live_host_examined_once_a_keepalive() {
     let mut world = world();
     let before = world.examinations;
     for _ in 0..500 {
@@ -213,7 +213,7 @@ fn heartbeats_are_faster_after_a_failover() {
 
 /// A null-modem cable and a direct Ethernet cable lose their signals at the same time.
 #[test]
-fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_questions() {
+fn two_cables_that_tell_the_same_power_cut_begin_one_round_of_probes() {
     let mut world = TestCluster::new(&["a", "b"]);
     world.probe = ArpProbeMode::On;
     world.links = ["eth1", LINKS[1]];
@@ -242,7 +242,7 @@ fn resumed_node_learns_of_the_failover_immediately() {
 
 /// Switches rate-limit ARP, and the budget is needed if the peer loses power just after the cable has failed.
 #[test]
-fn a_dark_cable_to_a_living_peer_costs_no_arp_frame() {
+fn carrier_loss_to_a_live_peer_sends_no_arp_probe() {
     let mut world = TestCluster::new(&["a", "b"]);
     world.probe = ArpProbeMode::On;
     world.links = ["eth0", "eth1"];

@@ -24,7 +24,7 @@ fn named(world: &mut TestCluster, of: &str, peer: &str) -> Vec<PeerProblem> {
 }
 
 #[test]
-fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
+fn damaged_frames_of_a_live_peer_are_not_reported() {
     let mut world = TestCluster::settled(&["a", "b"]);
     for _ in 0..30 {
         let link = LinkName(LINKS[0].into());
@@ -40,7 +40,7 @@ fn damaged_frames_of_a_living_peer_are_nothing_to_speak_of() {
 }
 
 #[test]
-fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
+fn rejected_frames_of_unknown_source_block_failover_for_ten_minutes() {
     let mut world = world(ArpProbeMode::Off);
     world.placed = false;
     world.wrong_key.insert(name("b"));
@@ -61,7 +61,7 @@ fn a_name_written_by_anybody_keeps_a_group_for_ten_minutes_and_no_longer() {
 
 /// Right after a start, the peer has had no time to acknowledge our first heartbeat.
 #[test]
-fn a_node_that_has_just_begun_calls_nobody_deaf() {
+fn no_one_way_link_is_reported_just_after_startup() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.power_cut("b");
     world.run(secs(1));

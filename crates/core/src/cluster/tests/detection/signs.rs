@@ -53,7 +53,7 @@ fn peer_with_a_closed_port_and_no_address_is_dead_early() {
 }
 
 #[test]
-fn one_refusal_a_second_is_enough_to_be_named_beside_fast_beats() {
+fn one_icmp_error_a_second_is_enough_to_report_a_missing_daemon() {
     let timing = Timing::new(millis(200), secs(1), secs(2), secs(4)).unwrap();
     let mut world = TestCluster::with(&["a", "b"], timing, Failback::On);
     world.boot("a");
@@ -115,7 +115,7 @@ fn carrier_loss_on_a_direct_cable_triggers_liveness_requests() {
 }
 
 #[test]
-fn a_cable_that_flaps_begins_one_round_of_questions_after_the_other() {
+fn a_cable_that_flaps_begins_one_round_of_probes_after_the_other() {
     let mut world = world();
     world.power_cut("a");
     world.run(millis(9500));
@@ -129,7 +129,7 @@ fn a_cable_that_flaps_begins_one_round_of_questions_after_the_other() {
 }
 
 #[test]
-fn a_medium_that_fails_and_returns_for_ever_keeps_nobody_from_taking_over() {
+fn flapping_link_does_not_prevent_failover() {
     let mut world = world();
     world.power_cut("a");
     let serial = LinkName(LINKS[1].into());
@@ -142,7 +142,7 @@ fn a_medium_that_fails_and_returns_for_ever_keeps_nobody_from_taking_over() {
 }
 
 #[test]
-fn a_refusal_from_before_the_last_beat_says_nothing() {
+fn closed_port_before_the_last_heartbeat_is_ignored() {
     let mut world = world();
     refuse(&mut world, millis(100));
     world.run(secs(5));
@@ -152,7 +152,7 @@ fn a_refusal_from_before_the_last_beat_says_nothing() {
 }
 
 #[test]
-fn of_two_networks_both_have_to_refuse() {
+fn port_must_be_closed_on_both_networks() {
     let mut world = TestCluster::new(&["a", "b"]);
     world.probe = ArpProbeMode::On;
     world.links = ["eth0", "eth1"];
@@ -165,7 +165,7 @@ fn of_two_networks_both_have_to_refuse() {
 }
 
 #[test]
-fn a_cable_that_flaps_has_a_living_peer_asked_once_a_keepalive() {
+fn a_cable_that_flaps_has_a_live_peer_asked_once_a_keepalive() {
     let mut world = with_clients_on("eth1");
     let before = world.send_times("b").len();
     for turn in 0..1000 {
@@ -190,13 +190,13 @@ fn hangs(change: impl FnOnce(&mut TestCluster)) -> Duration {
 }
 
 #[test]
-fn a_daemon_that_hangs_is_replaced_as_soon_as_its_machine_has_no_address_any_more() {
+fn hung_daemon_is_replaced_when_its_addresses_expire() {
     let took = hangs(|_| {});
     assert!(took > secs(1) && took < millis(1300), "{took:?}");
 }
 
 #[test]
-fn a_daemon_that_hangs_has_its_deadtime_where_somebody_may_be_served_or_two_would_destroy_data() {
+fn hung_daemon_gets_deadtime_if_it_may_serve_or_has_data() {
     let answered =
         ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:01".into(), serves: None };
     type Change = Box<dyn FnOnce(&mut TestCluster)>;

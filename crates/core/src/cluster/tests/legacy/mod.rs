@@ -153,7 +153,7 @@ fn started_together_each_takes_its_own_once() {
 }
 
 #[test]
-fn without_an_answer_nothing_is_taken_while_it_lives() {
+fn nothing_is_taken_from_a_live_peer_that_does_not_answer() {
     let mut b = pair(Failback::On);
     for state in [NodeState::Init, NodeState::Up, NodeState::Active] {
         b.peer_sends(status(state));
@@ -167,7 +167,7 @@ fn without_an_answer_nothing_is_taken_while_it_lives() {
 }
 
 #[test]
-fn what_it_holds_already_is_left_to_it_until_it_gives_it() {
+fn peer_keeps_its_groups_until_it_releases_them() {
     let mut b = pair(Failback::On);
     b.meets();
     b.peer_sends(report(LegacyGroupSet::All, true));
@@ -230,7 +230,7 @@ fn expired_offer_is_requested_again() {
 }
 
 #[test]
-fn its_silence_gives_us_everything_and_its_return_only_what_failback_says() {
+fn failover_takes_all_groups_and_failback_follows_the_setting() {
     for failback in [Failback::On, Failback::Off] {
         let mut b = settled(failback);
         b.dies();
@@ -260,7 +260,7 @@ fn its_silence_gives_us_everything_and_its_return_only_what_failback_says() {
 }
 
 #[test]
-fn its_goodbye_gives_us_everything_at_once() {
+fn peer_shutdown_moves_all_groups_at_once() {
     let mut b = settled(Failback::On);
     b.peer_sends(MessageBody::Resource {
         hold: LegacyGroupSet::None,
@@ -278,7 +278,7 @@ fn its_goodbye_gives_us_everything_at_once() {
 }
 
 #[test]
-fn our_goodbye_comes_after_everything_is_released_and_can_be_asked_for_again() {
+fn shutdown_notice_follows_the_release_and_can_be_retransmitted() {
     let mut b = settled(Failback::On);
     b.dies();
     b.returns();
@@ -309,7 +309,7 @@ fn our_goodbye_comes_after_everything_is_released_and_can_be_asked_for_again() {
 
 /// The exit waits for that stop, and the core must sleep meanwhile instead of spinning.
 #[test]
-fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
+fn group_found_after_the_shutdown_notice_is_stopped_before_exit() {
     let mut b = settled(Failback::On);
     b.input(Input::Requested { id: systole_types::RequestId(1), ask: systole_types::ClusterRequest::Shutdown });
     b.work();
@@ -327,7 +327,7 @@ fn what_is_found_running_after_our_goodbye_is_stopped_before_the_end() {
 }
 
 #[test]
-fn a_heal_in_the_same_life_moves_nothing_here_while_it_restarts_itself() {
+fn nothing_moves_while_the_peer_restarts_after_a_partition() {
     let mut b = settled(Failback::On);
     b.dies();
     // The partition heals. The peer runs all groups too, so it releases them and restarts itself.
@@ -353,7 +353,7 @@ fn a_heal_in_the_same_life_moves_nothing_here_while_it_restarts_itself() {
 /// Only this node noticed the partition. The peer releases nothing, so without a new report the split brain would never
 /// end.
 #[test]
-fn one_that_had_not_missed_us_is_asked_what_it_holds_after_the_heal() {
+fn peer_that_missed_the_partition_is_asked_for_its_groups() {
     let mut b = settled(Failback::Off);
     b.dies();
     b.peer_sends(status(NodeState::Active));
@@ -365,7 +365,7 @@ fn one_that_had_not_missed_us_is_asked_what_it_holds_after_the_heal() {
 }
 
 #[test]
-fn in_legacy_mode_one_that_had_not_missed_us_gets_its_own_without_asking() {
+fn in_legacy_mode_a_peer_that_missed_the_partition_keeps_its_home_groups() {
     let mut b = pair(Failback::Legacy);
     b.meets();
     b.peer_sends(MessageBody::IpRequestReply { key: MINE.into(), we_own: false, ok: true });

@@ -89,7 +89,7 @@ fn a_single_group_moves_where_it_is_its_whole_half() {
 }
 
 #[test]
-fn what_could_not_be_stopped_here_keeps_nothing_else_from_coming() {
+fn failed_stop_does_not_block_the_takeover_of_other_groups() {
     let mut b = pair(Failback::Off);
     b.meets();
     b.peer_sends(report(LegacyGroupSet::All, true));
@@ -104,7 +104,7 @@ fn what_could_not_be_stopped_here_keeps_nothing_else_from_coming() {
 }
 
 #[test]
-fn a_half_of_which_something_could_not_be_stopped_stays_and_the_rest_of_it_goes_on() {
+fn failed_stop_cancels_the_handover_of_its_half() {
     let mut b = settled(Failback::On);
     b.dies();
     let other = systole_types::GroupSettings {
@@ -244,7 +244,7 @@ fn in_legacy_mode_each_group_is_asked_for_by_its_key() {
 }
 
 #[test]
-fn legacy_on_one_side_alone_is_told_once_and_nothing_is_given_for_it() {
+fn failback_mode_mismatch_is_reported_once_and_moves_nothing() {
     let told = |b: &LegacyFixture| b.count_events(|e| matches!(e, systole_types::Event::ConfigurationDiffers { .. }));
     let mut b = settled(Failback::On);
     for _ in 0..3 {

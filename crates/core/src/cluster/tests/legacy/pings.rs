@@ -22,7 +22,7 @@ impl LegacyFixture {
 }
 
 #[test]
-fn its_ipfail_is_told_that_we_play_the_part() {
+fn ipfail_is_reported_as_online() {
     let mut b = watching();
     b.resources();
     let client = || "ipfail".to_owned();
@@ -33,7 +33,7 @@ fn its_ipfail_is_told_that_we_play_the_part() {
 }
 
 #[test]
-fn the_poorer_side_is_told_so_and_an_equal_one_is_told_to_stay() {
+fn ping_count_is_answered_according_to_the_comparison() {
     let mut b = watching();
     b.resources();
     b.peer_sends(MessageBody::PingCount { count: 1 });
@@ -43,7 +43,7 @@ fn the_poorer_side_is_told_so_and_an_equal_one_is_told_to_stay() {
 }
 
 #[test]
-fn one_that_never_answers_is_told_of_once() {
+fn dead_ping_node_is_reported_once() {
     let mut b = pair_with(Failback::On, vec![name("gw")]);
     b.pass_beating(60);
     assert_eq!(b.count_events(|e| matches!(e, Event::PingDead { .. })), 1);

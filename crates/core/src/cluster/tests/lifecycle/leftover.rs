@@ -26,7 +26,7 @@ fn changes(world: &TestCluster, text: &str, wanted: GroupChange, word: &str) -> 
 }
 
 #[test]
-fn what_the_peer_has_taken_meanwhile_is_never_kept() {
+fn leftover_is_stopped_if_the_peer_has_taken_over() {
     let mut world = world(ArpProbeMode::Off);
     world.kill("a", Some(9));
     // The host was frozen together with its clock, so its address has not expired.
@@ -39,7 +39,7 @@ fn what_the_peer_has_taken_meanwhile_is_never_kept() {
 }
 
 #[test]
-fn alone_it_is_kept_where_nobody_answers_for_the_address_and_given_up_where_somebody_does() {
+fn without_a_peer_the_arp_probe_decides_on_a_leftover() {
     let conflicting =
         ArpProbeResult::Answered { address: "192.0.2.36".into(), by: "02:00:00:00:00:0b".into(), serves: Some(true) };
     for (wire, kept) in

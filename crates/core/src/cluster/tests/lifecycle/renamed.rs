@@ -26,7 +26,7 @@ fn refused(world: &TestCluster, node: &str, word: &str) -> usize {
 }
 
 #[test]
-fn what_a_living_node_has_under_another_name_is_not_taken() {
+fn group_running_under_another_name_is_not_taken() {
     for (probe, word) in
         [(ArpProbeMode::On, "answers for 192.0.2.36"), (ArpProbeMode::Off, "not in this node's haresources")]
     {
@@ -40,7 +40,7 @@ fn what_a_living_node_has_under_another_name_is_not_taken() {
 }
 
 #[test]
-fn it_is_taken_when_that_node_dies() {
+fn renamed_group_fails_over_when_its_node_dies() {
     for probe in [ArpProbeMode::On, ArpProbeMode::Off] {
         let mut world = renamed(probe, &["a", "b"]);
         world.run(secs(30));
@@ -68,7 +68,7 @@ fn operator_can_force_a_takeover_only_without_arp_probes() {
 }
 
 #[test]
-fn both_files_alike_again_nothing_has_moved() {
+fn nothing_moves_when_the_configurations_match_again() {
     let mut world = renamed(ArpProbeMode::On, &["a", "b"]);
     world.run(secs(30));
     world.renamed.insert(name("b"));

@@ -60,7 +60,7 @@ fn heard(world: &mut TestCluster, message: Message) {
 }
 
 #[test]
-fn whatever_is_said_nobody_is_waited_for_longer_than_a_minute() {
+fn wait_for_a_restart_is_capped_at_a_minute() {
     let mut world = world();
     let message = restart_announcement(&world, u32::MAX, 1);
     heard(&mut world, message);
@@ -112,7 +112,7 @@ fn an_earlier_version_is_not_relied_on() {
 }
 
 #[test]
-fn what_is_under_way_and_what_is_too_long_is_refused() {
+fn restart_is_refused_while_busy_or_with_an_invalid_timeout() {
     let mut world = world();
     for (within, word) in [(1, "2 s to 60 s"), (61, "2 s to 60 s")] {
         let id = restart(&mut world, Some(within));

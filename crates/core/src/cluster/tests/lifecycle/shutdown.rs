@@ -7,7 +7,7 @@ use systole_types::{ClaimState, ClusterRequest, Event, Input};
 /// The shutdown notice arrives over the LAN, before the final heartbeat on the slower serial link. That must not cost a
 /// deadtime.
 #[test]
-fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
+fn a_shutdown_notice_that_overtakes_the_last_heartbeat_counts_when_that_has_come() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.beatless = Some(LINKS[0]);
     world.ask("a", ClusterRequest::Shutdown);
@@ -21,7 +21,7 @@ fn a_goodbye_that_overtakes_the_last_beat_counts_when_that_has_come() {
 
 /// The shutdown notice is sent three times, each after a final heartbeat, and the network reorders them all.
 #[test]
-fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
+fn of_several_shutdown_notices_that_overtake_the_last_heartbeat_the_latest_one_counts() {
     let mut world = TestCluster::settled(&["a", "b"]);
     let a = world.core("a");
     let from = a.settings.me.clone();
@@ -64,7 +64,7 @@ fn of_several_goodbyes_that_overtake_the_last_beat_the_latest_one_counts() {
 }
 
 #[test]
-fn a_goodbye_while_something_is_held_frees_nothing_even_later() {
+fn a_shutdown_notice_while_something_is_held_frees_nothing_even_later() {
     let mut world = TestCluster::settled(&["a", "b"]);
     // Send a shutdown notice in the name of a node that keeps running the group.
     let a = world.core("a");

@@ -41,7 +41,7 @@ fn two_nodes_that_lost_their_generations_reconnect() {
 }
 
 #[test]
-fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_beat_or_two_only() {
+fn a_number_forged_while_its_node_was_unheard_locks_it_out_for_a_heartbeat_or_two_only() {
     // An attacker who has the key sends a heartbeat in the name of a.
     let mut world = TestCluster::settled(&["a", "b"]);
     world.partition("a", "b", true);
@@ -116,7 +116,7 @@ fn cold_starts_with_packet_loss_cause_no_split_brain() {
 }
 
 #[test]
-fn beats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
+fn heartbeats_keep_their_rhythm_over_a_stall_and_are_not_made_up_for() {
     let mut world = TestCluster::new(&["a"]);
     world.boot("a");
     let start = world.now;

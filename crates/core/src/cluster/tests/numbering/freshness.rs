@@ -28,7 +28,7 @@ fn left(b: &LegacyFixture) -> bool {
 }
 
 #[test]
-fn a_recording_from_before_our_start_does_not_make_a_dead_peer_alive() {
+fn a_replay_from_before_our_start_does_not_make_a_dead_peer_alive() {
     let mut b = known(500, 1000);
     for number in 900..=1000 {
         b.receive(b.frame(number, status(NodeState::Active)));
@@ -47,7 +47,7 @@ fn a_recording_from_before_our_start_does_not_make_a_dead_peer_alive() {
 
 /// Messages from before our start stay rejected after the peer has sent a fresh one.
 #[test]
-fn a_recording_from_before_our_start_brings_no_link_up_when_its_peer_is_there() {
+fn a_replay_from_before_our_start_brings_no_link_up_when_its_peer_is_there() {
     let mut b = known(500, 1000);
     b.receive(b.frame(1000, status(NodeState::Active)));
     b.receive(b.frame(1001, status(NodeState::Active)));
@@ -79,7 +79,7 @@ fn deferred_message_keeps_its_link_up() {
 }
 
 #[test]
-fn a_beat_names_what_was_heard_before_our_start_to_a_peer_that_fell_behind_it() {
+fn heartbeat_acknowledges_the_persisted_number_to_a_peer_below_it() {
     let mut b = known(500, 1000);
     b.said.clear();
     b.receive(b.frame(3, status(NodeState::Up)));
@@ -88,7 +88,7 @@ fn a_beat_names_what_was_heard_before_our_start_to_a_peer_that_fell_behind_it() 
 }
 
 #[test]
-fn how_far_a_peer_was_heard_is_kept_at_the_start_each_1000_messages_and_at_the_end() {
+fn peer_sequence_is_persisted_at_start_every_1000_messages_and_at_the_end() {
     let mut b = LegacyFixture::joined();
     let first = ("a".to_owned(), 500, 1);
     assert_eq!(b.remembered, std::slice::from_ref(&first));
@@ -103,7 +103,7 @@ fn how_far_a_peer_was_heard_is_kept_at_the_start_each_1000_messages_and_at_the_e
 }
 
 #[test]
-fn a_clean_end_keeps_how_far_everybody_was_heard() {
+fn shutdown_persists_all_peer_sequences() {
     let mut world = TestCluster::settled(&["a", "b"]);
     world.run(secs(60));
     let last = world.core("a").sender.last_sequence;
@@ -140,7 +140,7 @@ fn shutdown_notice_waits_for_a_fresh_acknowledgement() {
 }
 
 #[test]
-fn an_acknowledgement_for_another_node_or_of_another_life_is_no_proof() {
+fn an_acknowledgement_for_another_node_or_of_another_incarnation_is_no_proof() {
     let mut b = LegacyFixture::joined();
     let mut message = Message { sequence: None, ..b.frame(0, ack(b.core.sender.last_sequence.0)) };
     b.receive(message.clone());
@@ -175,7 +175,7 @@ fn a_peer_that_was_gone_has_to_acknowledge_something_newer() {
 }
 
 #[test]
-fn beats_go_out_faster_until_an_old_peer_has_acknowledged_one_and_never_more_than_25() {
+fn heartbeats_go_out_faster_until_an_old_peer_has_acknowledged_one_and_never_more_than_25() {
     let mut b = LegacyFixture::joined();
     b.said.clear();
     b.pass(millis(1000));
@@ -192,7 +192,7 @@ fn beats_go_out_faster_until_an_old_peer_has_acknowledged_one_and_never_more_tha
 }
 
 #[test]
-fn without_flow_control_two_beats_prove() {
+fn two_heartbeats_prove_liveness_without_flow_control() {
     let plain = || MessageBody::Status { state: NodeState::Up, deadtime_ms: None, flow_control: false, beat: None };
     let mut b = LegacyFixture::new();
     b.peer_sends(plain());
@@ -206,7 +206,7 @@ fn without_flow_control_two_beats_prove() {
 }
 
 #[test]
-fn what_is_kept_until_the_proof_is_bounded_and_keeps_its_order() {
+fn deferred_messages_are_bounded_and_ordered() {
     let mut b = LegacyFixture::joined();
     (0..50).for_each(|_| b.peer_sends(MessageBody::Starting));
     let kept: Vec<u64> =
@@ -226,7 +226,7 @@ fn acknowledgements_of_a_dead_peer_do_not_revive_a_link() {
 }
 
 #[test]
-fn two_systoles_prove_themselves_by_what_they_hear() {
+fn systole_peers_prove_liveness_by_acknowledgement() {
     let world = TestCluster::settled(&["a", "b"]);
     for (me, other) in [("a", "b"), ("b", "a")] {
         assert!(world.core(me).peers[&name(other)].incarnation.proof.given);

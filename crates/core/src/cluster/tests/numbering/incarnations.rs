@@ -48,7 +48,7 @@ fn forged_future_generation_does_not_replace_a_live_peer() {
 }
 
 #[test]
-fn a_quick_restart_is_recognised_after_one_and_a_half_keepalives_with_all_it_said() {
+fn quick_restart_is_accepted_with_its_buffered_messages() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(5);
     b.answers();
@@ -76,7 +76,7 @@ fn a_quick_restart_is_recognised_after_one_and_a_half_keepalives_with_all_it_sai
 }
 
 #[test]
-fn while_this_node_did_not_run_the_known_life_was_not_silent() {
+fn local_stall_is_not_silence_of_the_known_incarnation() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(5);
     let next = b.number + 1;
@@ -104,7 +104,7 @@ fn a_restarting_node_hears_us_at_once() {
 }
 
 #[test]
-fn one_frame_alone_opens_no_life_of_a_living_peer_but_shows_that_a_silent_one_is_not_dead() {
+fn single_frame_starts_an_incarnation_only_for_a_silent_peer() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(5);
     b.receive(of_life(&b, 501, 1, active()));
@@ -153,7 +153,7 @@ fn new_incarnation_of_a_dead_peer_is_accepted_immediately() {
 }
 
 #[test]
-fn only_a_status_opens_a_life_and_what_came_before_it_is_not_lost() {
+fn only_a_heartbeat_starts_an_incarnation_and_earlier_messages_are_kept() {
     let mut b = LegacyFixture::new();
     let mut question = b.frame(1, MessageBody::ReqNodes);
     question.to = Some(name("b"));
@@ -164,7 +164,7 @@ fn only_a_status_opens_a_life_and_what_came_before_it_is_not_lost() {
 }
 
 #[test]
-fn what_waits_is_bounded_and_opens_no_life_without_a_status() {
+fn pending_messages_are_bounded_and_need_a_heartbeat() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
     b.generation = 501;
@@ -243,7 +243,7 @@ fn sequence_jump_keeps_the_replay_protection_of_links() {
 
 /// A deferred frame counts for every link that delivered it. Otherwise the slower link would time out.
 #[test]
-fn every_link_that_brings_a_doubtful_frame_is_seen_when_it_is_believed() {
+fn links_of_unconfirmed_frames_come_up_on_confirmation() {
     let mut b = LegacyFixture::joined();
     let serial = || LinkName("/dev/ttyS0".into());
     b.input(Input::Received { link: serial(), message: b.frame(b.number, active()) });
@@ -310,7 +310,7 @@ fn sequence_numbers_do_not_repeat_in_the_highest_generation() {
 /// The shutdown notice arrives first over the faster link. It is so far ahead that it is deferred until a heartbeat
 /// arrives.
 #[test]
-fn a_goodbye_that_waited_for_the_beat_before_it_counts_with_that() {
+fn deferred_shutdown_notice_applies_with_the_preceding_heartbeat() {
     let mut b = LegacyFixture::joined();
     b.peer_sends_unsequenced(MessageBody::Ack { sequence: b.core.sender.last_sequence });
     let left = |b: &LegacyFixture| b.count_events(|e| matches!(e, Event::PeerLeft { .. }));
@@ -322,7 +322,7 @@ fn a_goodbye_that_waited_for_the_beat_before_it_counts_with_that() {
 
 /// A deferred shutdown notice also counts after a partition, however far the peer's sequence numbers have advanced.
 #[test]
-fn a_goodbye_that_waited_counts_however_far_the_life_has_gone_on_unheard() {
+fn deferred_shutdown_notice_applies_after_a_sequence_jump() {
     let mut b = LegacyFixture::joined();
     b.peer_sends_unsequenced(MessageBody::Ack { sequence: b.core.sender.last_sequence });
     let dead = |b: &LegacyFixture| b.count_events(|e| matches!(e, Event::PeerDead { .. }));

@@ -53,7 +53,7 @@ fn a_peer_without_flow_control_gets_no_acknowledgement() {
 }
 
 #[test]
-fn the_question_for_the_nodes_is_answered_with_those_of_ha_cf() {
+fn node_list_request_is_answered_from_ha_cf() {
     let mut b = LegacyFixture::joined();
     b.number += 1;
     let mut message = b.frame(b.number, MessageBody::ReqNodes);
@@ -133,7 +133,7 @@ fn nothing_is_asked_of_a_dead_peer() {
 }
 
 #[test]
-fn a_message_of_ours_is_said_again_as_it_was() {
+fn own_message_is_retransmitted_unchanged() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
     let beat = b.beats()[2].clone();
@@ -147,7 +147,7 @@ fn a_message_of_ours_is_said_again_as_it_was() {
 }
 
 #[test]
-fn requests_for_others_or_of_another_life_are_not_answered() {
+fn requests_for_others_or_of_another_incarnation_are_not_answered() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
     let number = b.beats()[0].sequence.unwrap().0;
@@ -163,7 +163,7 @@ fn requests_for_others_or_of_another_life_are_not_answered() {
 }
 
 #[test]
-fn numbers_not_yet_said_are_not_answered_and_those_before_our_life_are_refused() {
+fn future_numbers_are_ignored_and_those_before_our_start_refused() {
     let mut b = LegacyFixture::joined();
     let first = b.beats()[0].sequence.unwrap().0;
     let last = b.core.sender.last_sequence.0;
@@ -189,7 +189,7 @@ fn a_flood_of_requests_is_no_flood_of_answers() {
 }
 
 #[test]
-fn a_flood_of_changes_is_no_flood_of_beats() {
+fn a_flood_of_changes_is_no_flood_of_heartbeats() {
     let mut b = LegacyFixture::joined();
     b.pass_beating(3);
     b.said.clear();
