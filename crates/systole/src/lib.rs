@@ -1,4 +1,5 @@
-//! The `systole` command. Invoked under the name of one of Heartbeat's tools, it behaves as that tool.
+//! The `systole` command. [`commands`] holds the subcommands, and [`commands::compat`] the replacements for Heartbeat's
+//! tools, which run when the executable is invoked under one of their names.
 //!
 //! It also contains the daemon, so that `systole daemon` and `systole demo` need no second executable. Packages run the much smaller
 //! `systoled` executable instead.

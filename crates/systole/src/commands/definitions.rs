@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::process::ExitCode;
 
-/// `systole definitions`
+/// Runs `systole definitions`.
 pub fn run() -> ExitCode {
     let all = json!({ "commands": [command(&super::CommandLine::command()), command(&systoled::start::command())] });
     // A closed pipe (`| head`) is not an error.

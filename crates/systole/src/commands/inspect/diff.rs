@@ -19,7 +19,7 @@ pub struct DiffArgs {
     json: bool,
 }
 
-/// `systole diff`
+/// Runs `systole diff`.
 pub fn run(arguments: &DiffArgs, paths: &Paths) -> ExitCode {
     let compared = match ControlClient::of(paths).request(Compare) {
         Ok(compared) => compared,

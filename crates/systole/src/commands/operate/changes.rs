@@ -48,7 +48,8 @@ fn between(before: Option<&[ResourceGroup]>, after: &[ResourceGroup]) -> Restart
     let mut interrupts = Vec::new();
     let known = before.is_some();
     let before = before.unwrap_or_default();
-    let (labels, old_labels) = (systole_config::labels(after), systole_config::labels(before));
+    let labels = systole_config::labels(after);
+    let old_labels = systole_config::labels(before);
     for group in after {
         let key = &labels[&group.key];
         let Some(earlier) = group.earlier(before) else {

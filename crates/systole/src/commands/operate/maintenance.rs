@@ -39,7 +39,7 @@ enum MaintenanceSwitch {
     Off,
 }
 
-/// `systole maintenance`
+/// Runs `systole maintenance`.
 pub fn run(arguments: &MaintenanceArgs, paths: &Paths) -> ExitCode {
     let MaintenanceArgs { what, groups, span, why } = arguments;
     let more = !groups.is_empty() || span.is_some() || why.is_some();

@@ -92,7 +92,7 @@ impl RestartPaths {
     }
 }
 
-/// `systole restart`
+/// Runs `systole restart`.
 pub fn restart(arguments: &RestartArgs, paths: &Paths) -> ExitCode {
     let RestartPaths { now, next } = match RestartPaths::of(paths, false) {
         Ok(change) => change,
@@ -135,7 +135,7 @@ fn restart_witness(now: &Paths, next: &Paths) -> ExitCode {
     }
 }
 
-/// `systole reload`
+/// Runs `systole reload`.
 pub fn reload(arguments: &ReloadArgs, paths: &Paths) -> ExitCode {
     let RestartPaths { now, next } = match RestartPaths::of(paths, arguments.dry_run) {
         Ok(change) => change,

@@ -88,12 +88,12 @@ impl From<GroupSelector> for GroupSelection {
     }
 }
 
-/// `systole standby`
+/// Runs `systole standby`.
 pub fn standby(arguments: &GroupSelectionArgs, paths: &Paths) -> ExitCode {
     act(ClusterRequest::Standby { which: arguments.which.into() }, arguments.wait, paths)
 }
 
-/// `systole takeover`
+/// Runs `systole takeover`.
 pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths: &Paths) -> ExitCode {
     match (groups.which, now) {
         (which, false) => act(ClusterRequest::Takeover { which: which.into() }, groups.wait, paths),
@@ -103,7 +103,7 @@ pub fn takeover(TakeoverArgs { groups, now, accept_loss }: &TakeoverArgs, paths:
     }
 }
 
-/// `systole move`
+/// Runs `systole move`.
 pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
     match NodeName::new(&arguments.node) {
         Ok(node) => act(ClusterRequest::Move { group: arguments.group.clone(), node }, arguments.wait, paths),
@@ -113,7 +113,7 @@ pub fn relocate(arguments: &MoveArgs, paths: &Paths) -> ExitCode {
     }
 }
 
-/// `systole cleanup`
+/// Runs `systole cleanup`.
 pub fn cleanup(arguments: &CleanupArgs, paths: &Paths) -> ExitCode {
     act(ClusterRequest::Cleanup { group: arguments.group.clone() }, arguments.wait, paths)
 }

@@ -1,5 +1,5 @@
-//! The protection level for `check` and `status`, in the formats of `rehearse`. The level comes from the rule in
-//! systole-core; nothing is simulated here.
+//! The protection level for `check` and `status`, in the formats of `rehearse`. It comes from `systole_types::level`;
+//! nothing is simulated here.
 
 use super::{json, table, without_host_facts};
 use anyhow::{Context, bail};

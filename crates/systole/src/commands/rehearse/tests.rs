@@ -1,7 +1,7 @@
 //! Tests of `rehearse` and `plan` on real configuration directories.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-use super::plan::tests_only as told;
+use super::plan::tests_only as plan_output;
 use super::*;
 use rustix::fs::{Mode, OFlags};
 use std::fs;
@@ -124,11 +124,11 @@ fn files_with_errors_are_shown_as_check_shows_them() {
 #[test]
 fn plan_describes_a_fault_and_a_configuration_change() {
     let root = pair(MEDIA);
-    let text = told::situation(&paths(root.path()), "unplug alpha eth0").unwrap();
+    let text = plan_output::situation(&paths(root.path()), "unplug alpha eth0").unwrap();
     assert!(text.contains("beta takes over; fails back to alpha\n  outage 0."), "{text}");
-    assert!(told::situation(&paths(root.path()), "unplug nobody eth0").is_err());
+    assert!(plan_output::situation(&paths(root.path()), "unplug nobody eth0").is_err());
     let other = directory("bcast eth0\n", "beta IPaddr2::192.168.1.236/24/eth0:0\nalpha 192.168.1.240\n");
-    let text = told::change(&paths(root.path()), other.path()).unwrap();
+    let text = plan_output::change(&paths(root.path()), other.path()).unwrap();
     for part in
         ["192.168.1.236 moves from alpha to beta", "192.168.1.240 is started on alpha", "was:     2 (", "will be: 0 ("]
     {
@@ -140,8 +140,8 @@ fn plan_describes_a_fault_and_a_configuration_change() {
 fn named_group_is_shown_by_its_name() {
     let root = directory("bcast eth0\n", "alpha IPaddr2::192.168.1.236/24/eth0\n#@ name=shop\n");
     let other = directory(MEDIA, "beta IPaddr2::192.168.1.236/24/eth0\n");
-    let situation = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
-    let change = told::change(&paths(root.path()), other.path()).unwrap();
+    let situation = plan_output::situation(&paths(root.path()), "power-cut alpha").unwrap();
+    let change = plan_output::change(&paths(root.path()), other.path()).unwrap();
     assert!(situation.contains("shop: runs on beta") && !situation.contains("192.168."), "{situation}");
     assert!(
         change.contains("shop moves from alpha to beta") && change.contains("shop is active on both nodes"),
@@ -301,7 +301,7 @@ fn similar_groups_share_a_representative_unless_named() {
     assert_eq!(names(&named), ["192.168.2.1", "192.168.2.7", "192.168.2.33"]);
     assert_eq!(named.names(&[0]), "192.168.2.1 and 37 similar groups");
     assert_eq!(named.owner_of("192.168.2.8"), named.owner_of("192.168.2.33"));
-    let text = told::situation(&paths(root.path()), "power-cut alpha").unwrap();
+    let text = plan_output::situation(&paths(root.path()), "power-cut alpha").unwrap();
     assert!(text.contains("192.168.2.1 and 38 similar groups: beta takes over"), "{text}");
     let rehearsal = rehearse(set("power-cut alpha"), Some("power-cut alpha"), &ProgressLine::default());
     let value: serde_json::Value = serde_json::from_str(&json::text(&rehearsal, false)).unwrap();
@@ -317,7 +317,7 @@ fn the_summary_of_a_plan_agrees_with_its_timeline_and_names_other_outcomes() {
     let mut varied = false;
     for gap in [5, 15, 25, 40] {
         let words = format!("witness-down and after {gap} part alpha from beta");
-        let text = told::situation(&paths(root.path()), &words).unwrap();
+        let text = plan_output::situation(&paths(root.path()), &words).unwrap();
         let (timeline, summary) = text.rsplit_once("\n\n").unwrap();
         let shown = summary.lines().next().unwrap();
         assert_eq!(timeline.contains("runs on both"), shown.contains("active on both nodes"), "{text}");

@@ -1,5 +1,5 @@
-//! `systole status`: queries the local daemon and prints the result. See the `verdict` module for what counts as a
-//! problem.
+//! `systole status`: queries the local daemon and prints the result. `systole_protocol::health` decides what counts as
+//! a problem.
 
 mod detailed;
 mod fences;
@@ -37,7 +37,7 @@ pub struct StatusArgs {
     verbose: bool,
 }
 
-/// `systole status`
+/// Runs `systole status`.
 pub fn run(arguments: &StatusArgs, paths: &Paths) -> ExitCode {
     let seen = match ControlClient::of(paths).request(StatusWithLevelQuery) {
         Ok(seen) => seen,

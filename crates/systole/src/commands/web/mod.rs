@@ -38,7 +38,7 @@ pub struct WebArgs {
     host: Vec<String>,
 }
 
-/// `systole web`
+/// Runs `systole web`.
 pub fn run(arguments: &WebArgs, paths: &Paths) -> ExitCode {
     match serve(arguments, paths) {
         Ok(()) => ExitCode::SUCCESS,

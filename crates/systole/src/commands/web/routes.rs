@@ -156,15 +156,15 @@ fn unescaped(text: &str) -> String {
 /// Streams the whole status whenever it changes.
 fn events(server: &WebServer) -> HttpResponse {
     let (sender, receiver) = mpsc::channel(1);
-    let mut pictures = server.pictures();
+    let mut snapshots = server.snapshots();
     let turns = Arc::clone(&server.turns);
     tokio::spawn(async move {
         loop {
-            let news = tokio::time::timeout(KEEP_ALIVE, pictures.changed()).await;
+            let news = tokio::time::timeout(KEEP_ALIVE, snapshots.changed()).await;
             turns.next().await;
             let event = match news {
                 Ok(Err(_)) => return,
-                Ok(Ok(())) => match &*pictures.borrow_and_update() {
+                Ok(Ok(())) => match &*snapshots.borrow_and_update() {
                     none if none.is_empty() => continue,
                     picture => format!("data: {picture}\n\n"),
                 },

@@ -45,7 +45,7 @@ pub struct WebServer {
     cache: Mutex<ViewCache>,
     questions: Semaphore,
     /// The latest snapshot for event streams; empty until the first poll.
-    pictures: watch::Sender<Arc<str>>,
+    snapshots: watch::Sender<Arc<str>>,
     pub turns: Arc<StreamPacer>,
 }
 
@@ -141,14 +141,14 @@ impl WebServer {
     /// Creates the shared state of a server that listens on `places`.
     pub fn new(access: AccessPolicy, paths: Paths, places: &[SocketAddr]) -> WebServer {
         let questions = Semaphore::new(DAEMON_REQUESTS);
-        let pictures = watch::Sender::new("".into());
+        let snapshots = watch::Sender::new("".into());
         WebServer {
             access,
             paths,
             places: places.to_vec(),
             cache: Mutex::default(),
             questions,
-            pictures,
+            snapshots,
             turns: Arc::default(),
         }
     }
@@ -178,10 +178,10 @@ impl WebServer {
     }
 
     /// Subscribes to snapshots, starting with the current one.
-    pub fn pictures(&self) -> watch::Receiver<Arc<str>> {
-        let mut pictures = self.pictures.subscribe();
-        pictures.mark_changed();
-        pictures
+    pub fn snapshots(&self) -> watch::Receiver<Arc<str>> {
+        let mut snapshots = self.snapshots.subscribe();
+        snapshots.mark_changed();
+        snapshots
     }
 
     /// Polls the daemon once for all event streams, and only while one is open. Changing ages alone do not trigger an
@@ -190,9 +190,9 @@ impl WebServer {
         let mut known = Value::Null;
         let mut said = tokio::time::Instant::now();
         loop {
-            if self.pictures.receiver_count() == 0 {
+            if self.snapshots.receiver_count() == 0 {
                 // The next stream must not start with a stale snapshot.
-                self.pictures.send_replace("".into());
+                self.snapshots.send_replace("".into());
                 known = Value::Null;
             } else {
                 let picture = match self.fetch_status().await {
@@ -205,7 +205,7 @@ impl WebServer {
                 if lasting != known || said.elapsed() >= MAX_SNAPSHOT_INTERVAL {
                     known = lasting;
                     said = tokio::time::Instant::now();
-                    self.pictures.send_replace(picture.to_string().into());
+                    self.snapshots.send_replace(picture.to_string().into());
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -39,7 +39,7 @@ pub struct HistoryArgs {
 /// The history of each node.
 pub type NodeHistories = BTreeMap<NodeName, NodeHistory>;
 
-/// `systole history`
+/// Runs `systole history`.
 pub fn run(arguments: &HistoryArgs, paths: &Paths) -> ExitCode {
     let stories = match ControlClient::of(paths).request(History) {
         Ok(stories) => stories,

@@ -33,7 +33,7 @@ pub struct TopArgs {
     count: Option<u32>,
 }
 
-/// `systole top`
+/// Runs `systole top`.
 pub fn run(arguments: &TopArgs, paths: &Paths) -> ExitCode {
     if !stdout().is_terminal() {
         eprintln!("systole: top needs a terminal; in a script, use systole status or systole status --json");

@@ -29,7 +29,7 @@ pub struct WhyArgs {
     json: bool,
 }
 
-/// `systole why`
+/// Runs `systole why`.
 pub fn run(arguments: &WhyArgs, paths: &Paths) -> ExitCode {
     let StatusReport { status, age_ms, decisions, found, group_aliases: called, .. } =
         match ControlClient::of(paths).request(ExplainQuery { level: false }) {

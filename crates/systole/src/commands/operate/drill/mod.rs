@@ -33,7 +33,7 @@ pub struct DrillArgs {
     yes: bool,
 }
 
-/// `systole drill`
+/// Runs `systole drill`.
 pub fn run(arguments: &DrillArgs, paths: &Paths) -> ExitCode {
     match drill(arguments, paths) {
         Ok(code) => ExitCode::from(code),

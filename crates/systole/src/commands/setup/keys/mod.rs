@@ -72,7 +72,7 @@ impl KeyType {
     }
 }
 
-/// `systole keygen`
+/// Runs `systole keygen`.
 pub fn keygen(arguments: &KeygenArgs, paths: &Paths) -> ExitCode {
     let said = arguments.method.generate(1).and_then(|key| {
         let text = format!("auth 1\n{}", String::from_utf8_lossy(&key.line()));
@@ -99,7 +99,7 @@ fn create(text: &str, paths: &Paths) -> Result<String> {
     ))
 }
 
-/// `systole keys`
+/// Runs `systole keys`.
 pub fn run(arguments: &KeysArgs, paths: &Paths) -> ExitCode {
     if let Some(KeysAction::Rotate) = arguments.action {
         return rotate::run(arguments, paths);

@@ -47,7 +47,9 @@ pub(super) fn run(replica: &ConfiguredReplica, secret: &str, paths: &Paths) -> R
             progressed = Instant::now();
         }
         if step != shown {
-            step.iter().for_each(|step| println!("  {step}"));
+            if let Some(step) = &step {
+                println!("  {step}");
+            }
             failures += u32::from(step.is_none() && now.trouble.is_some());
             shown = step;
         }
