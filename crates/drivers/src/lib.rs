@@ -1,4 +1,18 @@
-//! Acts on the outside world for the hands process: runs and monitors services, manages service addresses, and operates fence devices, replicas and witness stores.
+//! Acts on the outside world for the hands process. The core decides; these drivers carry out its requests and report
+//! the results.
+//!
+//! | Modules | Purpose |
+//! | --- | --- |
+//! | [`executor`], [`work`] | Start, stop and inspect resource groups, and report to the main loop. |
+//! | [`agent`], [`native`] | Run scripts, OCF agents, systemd units and the built-in resources. |
+//! | `monitor`, `services`, `follow` | Check the health of services, publish their state, and run leader checks. |
+//! | [`network`] | Manage service addresses, ARP probes and connection draining. |
+//! | [`fence`] | Operate and poll fence devices. |
+//! | [`replica`] | Run replica scripts. |
+//! | [`witness_store`] | Access a witness in a directory, an S3 bucket or etcd. |
+//! | [`requests`], [`peer_messages`] | Exchange messages with the heart process and with peers. |
+//! | [`curl`], [`lines`], [`task`], [`tick`] | Shared helpers for HTTP, streams and async tasks. |
+//! | `testing` | Test fixtures, behind the feature of that name. |
 #![forbid(unsafe_code)]
 
 pub mod agent;

@@ -392,7 +392,9 @@ impl ServiceAgent {
             AgentKind::Apache(apache) if action == AgentAction::Stop => apache.stop(limits.stop).await,
             AgentKind::Apache(apache) => apache.start(limits.start, turn).await,
         };
-        self.copy.iter().for_each(|copy| copy.set_primary(action == AgentAction::Start && done.is_ok()));
+        if let Some(replica) = &self.copy {
+            replica.set_primary(action == AgentAction::Start && done.is_ok());
+        }
         match done {
             Err(why) if begun.elapsed() >= action.limit(&limits) => Err(self.with_timeout_advice(action, why).await),
             done => done,

@@ -257,6 +257,7 @@ impl Executor {
         }
     }
 
+    /// Returns each group's process lock, so that a test can wait until no agent runs.
     #[cfg(any(test, feature = "testing"))]
     pub fn turns(&self) -> Vec<crate::agent::process::ProcessLock> {
         self.groups.values().map(|runner| runner.turn.clone()).collect()
@@ -283,7 +284,9 @@ impl GroupExecutor for Executor {
             GroupRequest::Leave { groups, since_ns, lifetime_s } => self.leave(&groups, since_ns, lifetime_s),
             GroupRequest::Withhold { groups } => self.withhold(&groups),
             GroupRequest::Steer { group, steer } => {
-                self.copies.get(&group).into_iter().for_each(|copies| copies.steer(steer))
+                if let Some(copies) = self.copies.get(&group) {
+                    copies.steer(steer);
+                }
             }
             GroupRequest::Probe { group, span_ms } => self.probe(group, Duration::from_millis(span_ms)),
         }

@@ -140,7 +140,9 @@ impl GroupRunner {
 
     fn forget_earlier(&self) {
         self.memory().earlier = None;
-        self.shared.book.iter().for_each(|book| book.has_ended(self.id));
+        if let Some(book) = &self.shared.book {
+            book.has_ended(self.id);
+        }
     }
 }
 
@@ -152,7 +154,9 @@ impl RemovedGroup {
         if !was_ending && !is_here() {
             return;
         }
-        runner.shared.book.iter().for_each(|book| book.begins(group.clone()));
+        if let Some(book) = &runner.shared.book {
+            book.begins(group);
+        }
         let key = &runner.key;
         runner.log(LogLevel::Notice, format!("{key} was removed from haresources; stopping it on this node"));
         runner.drop_addresses();

@@ -281,9 +281,13 @@ impl GroupRunner {
     pub fn drop_addresses(&self) {
         let specs = self.specs();
         let earlier = self.memory().earlier.clone();
-        earlier.iter().for_each(|earlier| earlier.drop_addresses());
+        if let Some(earlier) = &earlier {
+            earlier.drop_addresses();
+        }
         self.stop_announcing();
-        self.handover.iter().for_each(|handover| handover.end());
+        if let Some(handover) = &self.handover {
+            handover.end();
+        }
         if !specs.is_empty()
             && let Err(why) = self.shared.network.release(&specs)
         {
@@ -293,7 +297,9 @@ impl GroupRunner {
 
     /// Leaves the addresses in place for `seconds`, so that the next incarnation can adopt them.
     pub fn leave_addresses(&self, seconds: u32) {
-        self.handover.iter().for_each(|handover| handover.end());
+        if let Some(handover) = &self.handover {
+            handover.end();
+        }
         if let Err(why) = self.shared.network.addresses.lock().leave(&self.specs(), seconds) {
             self.log(LogLevel::Error, format!("{why}; the address may expire before the daemon has restarted"));
         }

@@ -128,7 +128,9 @@ impl SuppressionTester {
                 progress.wait_s = progress.wait_s.saturating_sub(1);
                 if progress.wait_s == 0 {
                     let result = self.test(&snapshot, segment, progress.without_result).await;
-                    progress.note(result).into_iter().for_each(|result| self.report(result));
+                    if let Some(result) = progress.note(result) {
+                        self.report(result);
+                    }
                 }
             }
         }

@@ -8,6 +8,7 @@ use std::process::{Child, Command, Stdio};
 use systole_config::address::AddressSpec;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
+/// Parses an address as written in haresources.
 pub fn spec(word: &str) -> AddressSpec {
     AddressSpec::parse(&[word.to_owned()]).unwrap()
 }
@@ -25,9 +26,11 @@ pub fn logged(reports: &mut UnboundedReceiver<TaskReport>) -> Vec<String> {
 }
 
 /// A host that owns the veth end `right`, in a namespace that ends with its process.
+#[derive(Debug)]
 pub struct FarHost(pub Child);
 
 impl FarHost {
+    /// Moves `right` into a new namespace and adds `addresses`, each with its prefix length.
     pub fn with(addresses: &[&str]) -> FarHost {
         let mut unshare = Command::new("unshare");
         unshare.args(["-n", "--", "sh", "-c", "echo; exec cat"]).stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -51,6 +54,7 @@ impl FarHost {
         block_until("the address is in use", || self.run("ip route show table all").contains(&local_route));
     }
 
+    /// Runs a shell command on the host and returns its output. Panics if it fails.
     pub fn run(&self, line: &str) -> String {
         let done =
             Command::new("nsenter").args(["-n", "-t", &self.0.id().to_string(), "sh", "-c", line]).output().unwrap();

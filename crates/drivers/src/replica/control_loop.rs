@@ -158,7 +158,8 @@ impl ReplicaLoop {
             {
                 progress.facts.details.push(self.detail_of(error));
             }
-            // The finding is local. As the first note, this also reaches the primary, whose data lack those writes.
+            // Findings stay on this node, so add a note too: the first note is sent to the primary, which lacks those
+            // writes.
             if let Some(place) = answer.aside.last()
                 && script.reports
             {

@@ -38,6 +38,7 @@ pub struct ReplicaHandle {
 }
 
 /// Suspends all other verbs until it is dropped.
+#[derive(Debug)]
 pub struct VerbGuard<'a>(&'a ReplicaHandle);
 
 impl GroupReplicas {
@@ -119,7 +120,7 @@ impl ReplicaHandle {
         failed.notified().await;
     }
 
-    /// Would stopping this primary keep the peer from catching up, and so from taking the group?
+    /// Whether stopping this primary would keep the peer from catching up, and so from taking over.
     pub fn is_needed_by_peer(&self) -> bool {
         let inner = self.copies.0.lock();
         inner.steered && inner.course.steer.keep_primary && inner.course.scripts[self.place].1

@@ -32,6 +32,7 @@ pub struct VirtualTime {
 }
 
 impl VirtualTime {
+    /// Pauses the runtime's clock and begins to advance it in steps.
     pub fn start() -> VirtualTime {
         VirtualTime::stepping(Vec::new(), || {})
     }
@@ -84,6 +85,7 @@ impl Drop for VirtualTime {
 /// One end of the link between two clocks.
 pub type Lockstep = (Sender<()>, std::sync::mpsc::Receiver<()>);
 
+/// Creates both ends of a link for [`VirtualTime::in_lockstep`].
 pub fn lockstep() -> [Lockstep; 2] {
     let (to_second, from_first) = channel();
     let (to_first, from_second) = channel();

@@ -30,6 +30,7 @@ pub const UNTIL_TIMEOUT_IS_ARMED: &str = "yes '' | head -c 1100000";
 /// Timeouts that a loaded machine does not trip.
 pub const LONG_LIMITS: ActionTimeouts = ActionTimeouts { start: LONG, stop: LONG, monitor: LONG };
 
+/// Returns executor options that replace the default timeouts of all agents.
 pub fn with_limits(limits: ActionTimeouts) -> ExecutorOptions {
     ExecutorOptions { limits: Some(limits), ..ExecutorOptions::default() }
 }
@@ -119,11 +120,19 @@ pub struct ScriptedAgents {
     pub dir: tempfile::TempDir,
 }
 
+impl Default for ScriptedAgents {
+    fn default() -> ScriptedAgents {
+        ScriptedAgents::new()
+    }
+}
+
 impl ScriptedAgents {
+    /// Creates an empty directory that is removed on drop.
     pub fn new() -> ScriptedAgents {
         ScriptedAgents { dir: tempfile::tempdir().unwrap() }
     }
 
+    /// Returns the path of a file in the agents' directory.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -257,6 +266,7 @@ pub fn environment() -> crate::agent::environment::ScriptEnvironment {
     crate::agent::environment::ScriptEnvironment::new(&configuration(vec![]))
 }
 
+/// Converts details to the findings that `status` would show.
 pub fn found(all: Vec<FindingDetail>) -> NodeFindings {
     NodeFindings { findings: all.into_iter().map(Into::into).collect() }
 }
@@ -275,6 +285,7 @@ pub struct ExecutorFixture {
 }
 
 impl ExecutorFixture {
+    /// Creates the executor of a single node, with one group for each list of resources.
     pub fn new(groups: Vec<Vec<Resource>>, around: &ExecutorOptions) -> ExecutorFixture {
         ExecutorFixture::of(&configuration(groups), around)
     }
@@ -289,6 +300,7 @@ impl ExecutorFixture {
         ExecutorFixture::of(&configuration, &ExecutorOptions::default())
     }
 
+    /// Creates the executor for a custom configuration.
     pub fn of(configuration: &Configuration, around: &ExecutorOptions) -> ExecutorFixture {
         let (tell, reports) = unbounded_channel();
         let executor = Executor::with(configuration, tell, around);

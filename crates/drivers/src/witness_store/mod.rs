@@ -1,7 +1,7 @@
 //! The client of a witness store: a directory, an S3 bucket or etcd.
 //!
-//! A store holds rows, which are sequences of numbered entries. Each entry can be created only once. This module reads
-//! a row or appends to it, and reports the newest entry and its creator. The core decides what that means for quorum.
+//! A store holds sequences of numbered entries. Each entry can be created only once. This module reads a sequence or
+//! appends to it, and reports the newest entry and its creator. The core decides what that means for quorum.
 
 pub mod bucket;
 mod challenge;
@@ -35,7 +35,7 @@ use tokio::sync::mpsc::{Sender, UnboundedSender, channel};
 
 /// The timeout of a request, after which its process is killed.
 const DEADLINE: FixedTimer = FixedTimer::new("witness-store-timeout", Duration::from_secs(10));
-/// The number of entries per row that clean-up keeps.
+/// The number of entries per sequence that clean-up keeps.
 const KEPT: usize = 8;
 /// The exclusive limit on entry numbers. Names have twelve digits, so that they sort alphabetically.
 const NUMBERS: u64 = 1_000_000_000_000;
@@ -87,14 +87,14 @@ enum StoreBackend {
     Etcd(EtcdStore),
 }
 
-/// An operation on a row, after which the row is listed. Rows, names and words (random tokens) have twelve digits. An
-/// entry is named `right.ROW.NAME`, or just `NAME` if `row` is `None`.
+/// An operation on a sequence, which is listed afterwards. Sequence ids, names and random tokens have twelve digits. An
+/// entry is named `right.SEQUENCE.NAME`, or just `NAME` without a sequence id.
 #[derive(Debug, Clone)]
 enum StoreOperation {
-    /// Leaves the row unchanged. Checks that `try.NAME` can be created only once, and gives a new store `WORD` as its
-    /// identifying mark.
+    /// Leaves the sequence unchanged. Checks that `try.NAME` can be created only once, and gives a new store the token
+    /// as its identifying mark.
     Look { row: Option<String>, name: String, word: String },
-    /// Creates that name unless it exists, with the word and the text inside.
+    /// Creates the entry unless it exists, with the token and the text as its content.
     Create { row: Option<String>, name: String, word: String, text: String },
 }
 
@@ -106,11 +106,11 @@ pub enum StoreRequest {
     Challenge(ChallengeStep),
 }
 
-/// The state of one row. Fields are empty if the store has no such data.
+/// The state of one sequence. Fields are empty if the store has no such data.
 #[derive(Debug, Default)]
 struct RowListing {
     mark: String,
-    /// The newest name of the row, and its content.
+    /// The name of the newest entry, and its content.
     newest: String,
     inside: String,
     /// The store has said that this request created the name.
@@ -118,7 +118,7 @@ struct RowListing {
 }
 
 impl StoreOperation {
-    /// Returns the common prefix of the entry names in the row.
+    /// Returns the common prefix of the entry names in the sequence.
     fn prefix(&self) -> String {
         let (StoreOperation::Look { row, .. } | StoreOperation::Create { row, .. }) = self;
         row.as_ref().map(|row| format!("right.{row}.")).unwrap_or_default()
@@ -259,8 +259,8 @@ fn random_token() -> Result<String, StoreError> {
     Ok(digits((u64::from(draw()?) << 32 | u64::from(draw()?)) % NUMBERS))
 }
 
-/// Starts the task that serves the heart process, which sends one request per row at a time. Returns `None` without a
-/// witness store.
+/// Starts the task that serves the heart process, which sends one request per sequence at a time. Returns `None`
+/// without a witness store.
 pub fn serve(configuration: &Configuration, reports: UnboundedSender<TaskReport>) -> Option<Sender<StoreRequest>> {
     let (Some(WitnessConfig::Store(folder)), core) = (&configuration.witness, &configuration.core) else { return None };
     let connected = Locked::new(false);

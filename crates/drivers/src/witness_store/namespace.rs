@@ -9,10 +9,10 @@ use std::time::Duration;
 use systole_types::vote::NodeIndex;
 use systole_types::{GroupId, NodeName, StoreFault};
 
-/// The listing of an object store has a thousand names, which is enough for the rows of 16 clusters.
+/// The most clusters per store. The entries of 16 fit into one S3 listing of a thousand names.
 const NAMESPACES: u64 = 16;
-/// The first two digits of a row are its namespace. The other ten are a group id, or a reserved value above all group
-/// ids.
+/// The first two digits of a sequence id are its namespace. The other ten are a group id, or a reserved value above all
+/// group ids.
 const ROWS: u64 = 10_000_000_000;
 const RESERVED: u64 = 9_000_000_000;
 /// The time to wait for an entry's content, which is written after the entry is created.
@@ -55,7 +55,7 @@ impl StoreNamespace {
         if self.number == 0 { GroupId::of_key(mark).0 } else { GroupId::of_key(&format!("{mark} {}", self.number)).0 }
     }
 
-    /// Is that listing of the same store, which has not been emptied?
+    /// Whether the listing comes from the same store, which has not been emptied since.
     pub(super) fn is_in(&self, listing: &RowListing) -> bool {
         self.mark == listing.mark
     }
@@ -81,7 +81,8 @@ impl WitnessClient {
             .into())
     }
 
-    /// Records this cluster in that row of owners, unless the row is another cluster's. Gives the mark of the store if it is ours.
+    /// Records this cluster as the owner of a namespace, unless another cluster owns it. Returns the store's mark on
+    /// success.
     async fn claim(&mut self, row: Option<String>) -> Result<Option<String>, StoreError> {
         let mut names: Vec<String> = self.nodes.iter().map(NodeName::to_string).collect();
         names.sort_unstable();

@@ -151,7 +151,7 @@ impl ShellStore {
             StoreOperation::Look { row, name, word } => {
                 self.idle.take_if(|_| self.old_since.is_some_and(|since| since.elapsed() >= RENEW_OLD));
                 let top = self.put(&format!("look {name} {word}\n")).await?;
-                // The script lists a row only after a creation, so create entry 0, which counts as empty.
+                // The script lists a sequence only after a creation, so create entry 0, which counts as empty.
                 let Some(row) = row else { return Ok(top) };
                 self.put(&format!("right.{row} {0} {0} -\n", digits(0))).await
             }
