@@ -1,8 +1,8 @@
 //! The open findings of this node: the single source for `status`, the status page, metrics and notifications.
 //!
-//! To add a finding, send [`Report::NodeFindings`](systole_drivers::work::Report) where the problem arises, and `Report::Mended` when it
-//! is resolved. The heart process uses `Hands::found`. Both also reach the log and the history. See protocol/src/health/mod.rs for
-//! problems derived from the core's status.
+//! To add a finding, send `TaskReport::Found` where the problem arises, and `TaskReport::Resolved` when it is resolved.
+//! The heart process sends `ToHands::Found`. Both also reach the log and the history. See `systole_protocol::health`
+//! for problems derived from the core's status.
 
 use std::collections::BTreeMap;
 use systole_drivers::work::FindingSource;

@@ -61,10 +61,10 @@ pub fn is_open(places: &[SocketAddr]) -> bool {
 }
 
 /// Applies the configuration, retrying until that succeeds.
-pub async fn serve(begin: StatusPageUnit, notes: UnboundedSender<TaskReport>) {
+pub async fn serve(page: StatusPageUnit, notes: UnboundedSender<TaskReport>) {
     let about = FindingKind::WebPage;
     loop {
-        match begin.reconcile().await {
+        match page.reconcile().await {
             Ok(done) => {
                 let _ = notes.send(TaskReport::Resolved(about.into()));
                 if let Some(text) = done {

@@ -34,7 +34,7 @@ pub struct LogQueue {
 }
 
 impl LogQueue {
-    /// Starts the target's thread; `end` is dropped when everything queued is written and the outlet is gone.
+    /// Starts the target's thread. It drops `end` once this queue is dropped and all its lines are written.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.

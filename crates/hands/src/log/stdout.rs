@@ -35,7 +35,7 @@ pub fn is_journal() -> bool {
     rustix::fs::fstat(io::stdout()).is_ok_and(|stat| told == format!("{}:{}", stat.st_dev, stat.st_ino))
 }
 
-/// `<6>text`
+/// Formats a line for the journal, with its severity as a prefix: `<6>text`.
 pub fn journal(line: &LogLine) -> String {
     format!("<{}>{}\n", severity(line.level), line.text)
 }

@@ -115,7 +115,7 @@ impl EventBatch {
 
     fn push_within(&mut self, new: BatchedEvent, most: usize) {
         if let Some(known) = self.events.iter_mut().find(|known| known.text == new.text) {
-            known.times = known.times + new.times;
+            known.times += new.times;
             known.last_ms = new.last_ms;
             return;
         }

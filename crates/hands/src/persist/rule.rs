@@ -21,8 +21,8 @@ impl QuorumFiles {
     /// Starts the writers that the configuration needs.
     pub fn new(begin: &StartupMessage, notes: &UnboundedSender<TaskReport>) -> QuorumFiles {
         let store = || StateStore::new(DiskDirectory::new(&begin.state_dir), WriterProcess::Hands);
-        let (keeping, core) =
-            (|file, lost| StateFileWriter::start(store(), file, lost, notes.clone()), &begin.configuration.core);
+        let keeping = |file, lost| StateFileWriter::start(store(), file, lost, notes.clone());
+        let core = &begin.configuration.core;
         let copies = core.groups.iter().any(|group| group.replica.is_some());
         QuorumFiles {
             rule: (core.third.is_some())
@@ -44,7 +44,8 @@ impl QuorumFiles {
 
     /// Persists the write grants, then confirms that to the core.
     pub fn save_grants(&self, records: Vec<(GroupId, GrantRecord)>) {
-        let (Some(file), text) = (&self.rights, grants::text(&records)) else { return };
+        let Some(file) = &self.rights else { return };
+        let text = grants::text(&records);
         file.save_then(move || text, Some(TaskReport::Input(Input::GrantsWritten { records })));
     }
 }

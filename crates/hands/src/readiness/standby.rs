@@ -44,7 +44,8 @@ impl StandbyChecks {
         let mut due = Vec::new();
         for (runner, is_standby) in groups {
             if *is_standby && !runner.is_held() {
-                // A `status` that is expensive has a long `monitor=`, which holds on the standby too.
+                // Respect a long `monitor=` interval on the standby too: the service's `status` action may be
+                // expensive.
                 let period =
                     runner.agents().filter_map(|(_, agent)| agent.configured_period()).fold(self.period, Duration::max);
                 let is_fresh = self.checked.get(&runner.id).is_some_and(|at| at.elapsed() < period);

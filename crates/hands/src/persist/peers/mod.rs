@@ -1,5 +1,5 @@
-//! Persists the generation, the UUID and the peers' sequence numbers in the background. See `crate::state` for the
-//! files.
+//! Persists the generation, the UUID and the peers' sequence numbers in the background. See `systole_host::state` for
+//! the files.
 
 use std::path::PathBuf;
 use std::time::Duration;

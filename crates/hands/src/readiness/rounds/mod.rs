@@ -81,7 +81,7 @@ impl ProbeRounds {
         loop {
             sleep_until(began + self.length).await;
             began = Instant::now();
-            self.number = self.number + 1;
+            self.number += 1;
             let Some(status) = self.status().await else { continue };
             self.follow(&status);
             self.check_standby(&status);
