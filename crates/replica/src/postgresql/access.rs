@@ -82,7 +82,7 @@ pub fn drop_role(session: &SqlSession) -> Result<()> {
     session.execute(&format!("SET synchronous_commit = local; {revokes} DROP ROLE systole"))
 }
 
-/// Whether the `systole` role has the privileges that the driver needs.
+/// Whether the `systole` role can log in, replicate and rewind, and stays valid for at least a week.
 pub fn role_is_usable(session: &SqlSession) -> Result<bool> {
     let functions =
         FUNCTIONS.map(|function| format!(" AND has_function_privilege(oid, '{function}', 'EXECUTE')")).concat();

@@ -57,8 +57,10 @@ impl PgCluster {
         let etc = name.map_or_else(choose, |name| Ok(Path::new(ROOT).join(name)))?;
         let main = etc.join("postgresql.conf");
         let version = files::name(files::parent(&etc)).split('.').next().and_then(|major| major.parse().ok());
-        let version =
-            version.filter(|_| main.exists() || is_set_up(&etc)).ok_or_else(|| Error::NoCluster(etc.clone()))?;
+        if !main.exists() && !is_set_up(&etc) {
+            return Err(Error::NoCluster(etc));
+        }
+        let version = version.ok_or_else(|| Error::NoCluster(etc.clone()))?;
         let configuration = PgConfiguration::read(std::slice::from_ref(&main), None);
         let data = configuration.get("data_directory").map(Path::new).filter(|path| path.is_absolute());
         Ok(PgCluster { version, etc, data: DataDirectory::new(data.ok_or(Error::NoDataDirectory(main))?) })
@@ -96,7 +98,7 @@ impl PgCluster {
         crate::unit::is_being_upgraded(&format!("postgresql-{}", self.version))
     }
 
-    /// Bypasses Debian's Perl wrappers, which are too slow for a failover.
+    /// The path of one of PostgreSQL's programs. It bypasses Debian's Perl wrappers, which are too slow for a failover.
     pub fn program_path(&self, name: &str) -> PathBuf {
         format!("/usr/lib/postgresql/{}/bin/{name}", self.version).into()
     }

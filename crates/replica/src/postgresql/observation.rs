@@ -104,8 +104,8 @@ impl ReplicationObservation {
         }
     }
 
-    /// Evaluates the primary's state. `standalone` means that the driver itself has switched synchronous replication
-    /// off, and could switch it on again.
+    /// Evaluates the state of a primary or a replica. `standalone` means that the driver itself has switched
+    /// synchronous replication off, and could switch it on again.
     pub fn assess(&self, standalone: bool) -> Assessment {
         match self {
             ReplicationObservation::Primary(primary) => match primary.broken_guarantee(standalone) {

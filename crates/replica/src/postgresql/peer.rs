@@ -33,7 +33,7 @@ struct Greeting {
 /// Returns the peer's port, which must equal the local one because clients use the same port on both nodes.
 pub fn port(cluster: &PgCluster) -> u16 {
     let configured = || cluster.configuration().get("port")?.parse().ok();
-    let running = Postmaster::find(cluster).filter(|_| cluster.is_set_up()).map(|postmaster| postmaster.port);
+    let running = if cluster.is_set_up() { Postmaster::find(cluster).map(|postmaster| postmaster.port) } else { None };
     running.or_else(configured).unwrap_or(5432)
 }
 

@@ -173,7 +173,8 @@ pub fn demote(cluster: &PgCluster) -> Result<bool> {
     Ok(true)
 }
 
-/// Completes a `start` that was interrupted after the promotion, and returns the WAL that it keeps for the peer.
+/// Fails unless this server is the primary. Completes a `start` that was interrupted after the promotion, and returns
+/// the megabytes of WAL kept for the peer.
 fn require_primary(cluster: &PgCluster) -> Result<Option<u64>> {
     watermark::verify_identity(cluster)?;
     if !is_in_production(cluster)? {

@@ -43,7 +43,7 @@ pub enum ServerRole {
 }
 
 impl ServerRole {
-    /// Parses the role file. Returns `None` if there is none.
+    /// Parses the role file. Returns `None` if it is missing or invalid.
     pub fn read(cluster: &PgCluster) -> Option<ServerRole> {
         let settings = PgConfiguration::read(&[cluster.role_file()], None);
         let keep_mb = settings.number(KEEP_SIZE);
@@ -79,7 +79,7 @@ impl ServerRole {
         !matches!(self, ServerRole::Detached | ServerRole::Replica { .. })
     }
 
-    /// Returns the megabytes of WAL that this role keeps for the replica.
+    /// Returns the `wal_keep_size` in megabytes that a new primary uses until the peer has rejoined.
     pub fn keep_mb(&self) -> Option<u64> {
         match self {
             ServerRole::Primary { keep_mb } | ServerRole::Standalone { keep_mb } => *keep_mb,

@@ -69,7 +69,7 @@ pub fn open_for_comparison(cluster: &PgCluster, control: &ControlFile) -> Result
     set_temporary(cluster, &[])
 }
 
-/// Whether the server is marked as opened for a WAL comparison.
+/// Whether [`open_for_comparison`] started the server, with temporarily raised limits.
 pub fn is_open_for_comparison(cluster: &PgCluster) -> bool {
     cluster.runtime_file(OPENED).exists()
 }

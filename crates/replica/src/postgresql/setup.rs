@@ -175,7 +175,7 @@ fn restart(cluster: &PgCluster, mut session: SqlSession) -> Result<()> {
     server::ensure_running(cluster, StartMode::Plain)
 }
 
-/// Undoes the setup. Changes nothing if there was none.
+/// Makes the cluster a plain one: writable on the node with the current data, stopped on the other. Deletes no data.
 pub fn remove(cluster: &PgCluster, request: &VerbEnvironment) -> Result<()> {
     let id = cluster.id();
     if !cluster.is_set_up() {

@@ -49,7 +49,7 @@ impl Netlink {
         self.socket.dump(encode::GET_LINK, &encode::all_links(), encode::NEW_LINK, link::decode)
     }
 
-    /// Looks up an interface by name. Fails with `UnknownResource` if it does not exist.
+    /// Looks up an interface by name. Fails with [`io::ErrorKind::NotFound`] if it does not exist.
     pub fn interface(&mut self, name: &str) -> io::Result<Interface> {
         let missing = || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {name}"));
         self.interfaces()?.into_iter().find(|i| i.name == name).ok_or_else(missing)

@@ -1,7 +1,7 @@
-//! Encodes a quorum vote: `v=THIRD/NUMBER/FLAGS/MISSES/MOTION/OUT/SPARES/BACKS/MARK/NEWEST`.
+//! Encodes a quorum vote: `v=DIGEST/NUMBER/FLAGS/MISSES/REQUEST/EXCLUDED/SPARES/WITHDRAWAL/STORE/ENTRY`.
 //!
-//! FLAGS has 1 for `reaches`, 2 for `asks` and 4 for `missed`. MOTION is a letter for its cause and a node index.
-//! MOTION, OUT, SPARES, MARK and NEWEST are empty when absent.
+//! FLAGS has 1 for `reaches`, 2 for `asks` and 4 for `missed`. REQUEST is an exclusion request: a letter for its cause
+//! and a node index. REQUEST, EXCLUDED, SPARES, STORE and ENTRY are empty when absent.
 //!
 //! MISSES has a bit for each node. Earlier versions reject unknown FLAGS but ignore unused bits here, so these carry
 //! 0x80 for `extended`, 0x40 for `isolated` and 0x20 for `disk_failed`. The value 0xff, which `systole witness test`
@@ -11,6 +11,7 @@
 //! absent.
 
 use super::{SplitParts, eight_digits, hex, letter, of_letter, push_digits, push_hex};
+use crate::reject::DecodeError;
 use systole_types::message::beat::{BEAT_VERSION, BEAT_WITH_CHALLENGE};
 use systole_types::vote::{
     ChallengeResponse, ExclusionCause, ExclusionRequest, NodeIndex, StoreChallenge, StoreHead, Vote,
@@ -63,17 +64,19 @@ pub(super) fn parse(value: &str, version: u16) -> Option<Vote> {
     let motion = optional(parts.next()?, |text| {
         let (cause, seat) = text.split_at_checked(1)?;
         Some(ExclusionRequest { against: NodeIndex(small(seat)?), cause: of_letter(&CAUSES, cause)? })
-    })?;
-    let mut seat = || Some(optional(parts.next()?, small)?.map(NodeIndex));
+    })
+    .ok()?;
+    let mut seat = || Some(optional(parts.next()?, small).ok()?.map(NodeIndex));
     let out = seat()?;
     let spares = seat()?;
     let backs_ms = small(parts.next()?)?;
-    let folder = pair(&mut parts, small, hex)?.map(|(mark, number)| StoreHead { identity: mark, number });
+    let folder = pair(&mut parts, small, hex).ok()?.map(|(mark, number)| StoreHead { identity: mark, number });
     let mut challenge = None;
     let mut response = None;
     if version >= BEAT_WITH_CHALLENGE && parts.rest.is_some() {
-        challenge = pair(&mut parts, hex, small)?.map(|(number, value)| StoreChallenge { number, value });
-        response = pair(&mut parts, small, super::flag)?.map(|(value, passed)| ChallengeResponse { value, passed });
+        challenge = pair(&mut parts, hex, small).ok()?.map(|(number, value)| StoreChallenge { number, value });
+        response =
+            pair(&mut parts, small, super::flag).ok()?.map(|(value, passed)| ChallengeResponse { value, passed });
     }
     let [reaches, asks, missed] = [1, 2, 4].map(|flag| flags & flag != 0);
     let [extended, isolated, disk_failed] = [EXTENDED, ISOLATED, DISK_FAILED].map(|bit| extensions & bit != 0);
@@ -103,11 +106,12 @@ fn pair<A, B>(
     parts: &mut SplitParts<'_>,
     first: fn(&str) -> Option<A>,
     second: fn(&str) -> Option<B>,
-) -> Option<Option<(A, B)>> {
-    match (optional(parts.next()?, first)?, optional(parts.next()?, second)?) {
-        (Some(first), Some(second)) => Some(Some((first, second))),
-        (None, None) => Some(None),
-        _ => None,
+) -> Result<Option<(A, B)>, DecodeError> {
+    let mut next = || parts.next().ok_or(DecodeError::BadBeat);
+    match (optional(next()?, first)?, optional(next()?, second)?) {
+        (Some(first), Some(second)) => Ok(Some((first, second))),
+        (None, None) => Ok(None),
+        _ => Err(DecodeError::BadBeat),
     }
 }
 
@@ -115,7 +119,7 @@ fn small<T: TryFrom<u64>>(text: &str) -> Option<T> {
     T::try_from(hex(text)?).ok()
 }
 
-/// Parses a part that may be empty. Returns `Some(None)` if it is empty, and `None` if it is invalid.
-fn optional<T>(text: &str, read: impl Fn(&str) -> Option<T>) -> Option<Option<T>> {
-    if text.is_empty() { Some(None) } else { read(text).map(Some) }
+/// Parses a part that may be empty.
+fn optional<T>(text: &str, read: impl Fn(&str) -> Option<T>) -> Result<Option<T>, DecodeError> {
+    if text.is_empty() { Ok(None) } else { read(text).map(Some).ok_or(DecodeError::BadBeat) }
 }

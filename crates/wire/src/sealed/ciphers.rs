@@ -11,7 +11,7 @@ const KEPT: usize = 8;
 /// The key number, the sender and its session ID.
 type CipherId = (u8, u32, u64);
 
-/// The cipher cache. It must be discarded when the [`KeyRing`] change, or a removed key would keep working.
+/// The cipher cache. It must be discarded when the [`KeyRing`] changes, or a removed key would keep working.
 #[derive(Default)]
 pub(crate) struct CipherCache(Vec<(CipherId, ChaCha20Poly1305)>);
 

@@ -92,7 +92,7 @@ pub(crate) fn claims_sender(bytes: &[u8], name: &NodeName) -> bool {
 
 /// Encrypts arbitrary content. Returns `None` if the signing key is not `sealed` or the frame number is too high.
 ///
-/// A header must never be used twice; [`Session`](crate::Session) ensures that.
+/// A header must never be used twice; [`WireSession`](crate::WireSession) ensures that.
 pub fn seal(header: SealedHeader, content: &[u8], keys: &KeyRing) -> Option<Vec<u8>> {
     seal_by(&mut CipherCache::default(), header, content, keys)
 }

@@ -223,7 +223,8 @@ proptest! {
         let mut nodes: [SessionNode; 2] = pair().into();
         let mut said: [Vec<(EncodedMessage, Message)>; 2] = Default::default();
         for (first, news, arrives, late) in turns {
-            let (from, to) = (usize::from(first), usize::from(!first));
+            let from = usize::from(first);
+            let to = usize::from(!first);
             nodes[from].says += u32::from(news < 32);
             let written = nodes[from].beat();
             if arrives {

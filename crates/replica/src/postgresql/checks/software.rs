@@ -57,7 +57,7 @@ pub fn differences(cluster: &PgCluster, local: &SqlSession, primary: &SqlSession
     Ok(findings)
 }
 
-/// The setting is hidden from a role that an earlier release created, until setup runs again.
+/// Lists `shared_preload_libraries`. A role that an earlier release created sees none, until setup runs again.
 fn preloaded(session: &SqlSession) -> Result<Vec<String>> {
     let list: Option<String> =
         session.value("SELECT setting FROM pg_settings WHERE name = 'shared_preload_libraries'")?;

@@ -43,7 +43,8 @@ impl WalComparison {
         // pg_rewind would notice.
         let ours = digests(local, &control.wal, common)?.pop();
         let theirs = digests(&peer.session, &control.wal, common)?;
-        let relation = match ours.filter(|_| !theirs.is_empty()).map(|ours| theirs.contains(&ours)) {
+        let digests_match = if theirs.is_empty() { None } else { ours.map(|ours| theirs.contains(&ours)) };
+        let relation = match digests_match {
             Some(true) if common == end => LogRelation::Prefix,
             Some(true) => LogRelation::Diverged { rewindable: true },
             None if common == end => LogRelation::OutOfReach,

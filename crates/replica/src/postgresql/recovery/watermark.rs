@@ -18,7 +18,7 @@ pub fn read(cluster: &PgCluster) -> Option<Lsn> {
     Lsn::parse(&files::read_text(cluster.runtime_file(FILE)).ok()?)
 }
 
-/// Records how far the WAL was flushed. Errors are not returned.
+/// Records the database's identity, and `flushed` if it is beyond the recorded position. Ignores errors.
 pub fn raise(cluster: &PgCluster, flushed: Lsn) {
     if !cluster.runtime_file(IDENTITY).exists()
         && let Ok(control) = ControlFile::read(cluster)

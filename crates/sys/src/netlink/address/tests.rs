@@ -97,8 +97,8 @@ proptest! {
         lifetime_s: Option<u32>,
     ) {
         let only_v4 = ip.is_ipv4();
-        let label = label.filter(|_| only_v4);
-        let broadcast = broadcast.filter(|_| only_v4);
+        let label = if only_v4 { label } else { None };
+        let broadcast = if only_v4 { broadcast } else { None };
         let address = InterfaceAddress { index, ip, prefix, label, broadcast };
         let read = decode(&encode::add(&address, lifetime_s).bytes).unwrap();
         prop_assert_eq!(read.valid_s, lifetime_s.filter(|s| *s != FOREVER));
