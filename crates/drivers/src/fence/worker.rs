@@ -36,6 +36,7 @@ pub struct FenceTiming {
     pub overdue: Duration,
     /// The time within which a live node is certain to send a heartbeat.
     pub beat: Duration,
+    /// The delay between powering off and powering on.
     pub rest: Duration,
 }
 

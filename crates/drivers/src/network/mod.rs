@@ -2,9 +2,9 @@
 //!
 //! | modules | job |
 //! | --- | --- |
-//! | `upkeep`, `rivals`, `handover` | defend held addresses against other programs and other machines; move them without loss |
+//! | `upkeep`, `conflicts`, `handover` | defend held addresses against other programs and other machines; move them without loss |
 //! | `addresses`, `probe`, `service_probe`, `neighbours`, `suppression` | hold service addresses; find out who has one, which hosts are up, and whether a cache answers for them |
-//! | `wire`, `drift`, `ledger` | send and receive frames; compare wanted and present addresses; count interference |
+//! | `wire`, `drift`, `interference` | send and receive frames; compare wanted and present addresses; count interference |
 //! | `kernel`, `snapshot` | read interfaces and addresses |
 //!
 //! Throughout these modules, "ARP" includes IPv6 neighbour discovery. An address is *held* while this node is

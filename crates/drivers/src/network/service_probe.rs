@@ -38,6 +38,13 @@ pub enum CannotProbe {
     Unavailable,
 }
 
+enum ArpOutcome {
+    Reply(IpAddr),
+    Silent,
+    /// No request was sent, for example because the rate limit reserves frames for failovers.
+    Unsent,
+}
+
 impl ServiceProbe {
     /// Finds the interface and the source address from which to probe `spec`.
     pub fn of(spec: &AddressSpec, services: &Arc<BTreeSet<IpAddr>>) -> Result<ServiceProbe, CannotProbe> {
@@ -65,8 +72,11 @@ impl ServiceProbe {
             if ports.values().any(|response| matches!(response, ServiceResponse::Open | ServiceResponse::Refused)) {
                 Some(ServiceResponse::Open)
             } else {
-                let answers = self.first_to_answer(&[self.segment.first]).await;
-                answers.map(|host| if host.is_some() { ServiceResponse::Open } else { ServiceResponse::Silent })
+                match self.first_to_answer(&[self.segment.first]).await {
+                    ArpOutcome::Reply(_) => Some(ServiceResponse::Open),
+                    ArpOutcome::Silent => Some(ServiceResponse::Silent),
+                    ArpOutcome::Unsent => None,
+                }
             };
         let ports = ports.into_iter().map(|(port, response)| (ServiceTarget::Port(port), response));
         address.map(|response| (ServiceTarget::Address, response)).into_iter().chain(ports).collect()
@@ -105,24 +115,29 @@ impl ServiceProbe {
         let is_near = |ip: IpAddr| own.network_contains(ip) || own.ip.is_ipv6() && ip.is_ipv6();
         let others = kernel::neighbours(own.index).into_iter().filter(|ip| Some(*ip) != router);
         let hosts = router.into_iter().chain(others).filter(|ip| is_near(*ip) && !self.services.contains(ip));
-        self.first_to_answer(&hosts.take(NEIGHBOURS).collect::<Vec<_>>()).await?
+        match self.first_to_answer(&hosts.take(NEIGHBOURS).collect::<Vec<_>>()).await {
+            ArpOutcome::Reply(host) => Some(host),
+            ArpOutcome::Silent | ArpOutcome::Unsent => None,
+        }
     }
 
-    /// Probes `hosts` by ARP and returns the first that replies. The outer `None` means that no request was sent, for
-    /// example because the rate limit reserves frames for failovers.
-    async fn first_to_answer(&self, hosts: &[IpAddr]) -> Option<Option<IpAddr>> {
-        let mut asker = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip)).ok()?;
+    /// Probes `hosts` by ARP and returns the first that replies.
+    async fn first_to_answer(&self, hosts: &[IpAddr]) -> ArpOutcome {
+        let Ok(mut asker) = ArpSocket::open(&self.snapshot, self.segment.clone(), |ip| self.services.contains(ip))
+        else {
+            return ArpOutcome::Unsent;
+        };
         // Without the filter more frames are read, with the same result.
         let _ = asker.receive_only(hosts);
         if hosts.iter().filter(|host| asker.request(**host, ProbePriority::Normal) == Ok(ProbeSent::Yes)).count() == 0 {
-            return None;
+            return ArpOutcome::Unsent;
         }
         for pause in PAUSES {
             sleep(pause).await;
             if let Some(heard) = asker.claims().iter().find(|heard| hosts.contains(&heard.ip)) {
-                return Some(Some(heard.ip));
+                return ArpOutcome::Reply(heard.ip);
             }
         }
-        Some(None)
+        ArpOutcome::Silent
     }
 }

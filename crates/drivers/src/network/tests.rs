@@ -113,7 +113,9 @@ fn groups_that_start_together_get_their_addresses_in_one_write_and_fail_alone() 
         let mut done = Vec::new();
         while done.len() < words.len() {
             match bench.reports.recv().await.unwrap() {
-                TaskReport::Reached { stage, .. } if stage.mark == StageKind::AddressUp => up.push(stage.at_ns),
+                TaskReport::Reached { stage: reached, .. } if reached.mark == StageKind::AddressUp => {
+                    up.push(reached.at_ns)
+                }
                 TaskReport::Input(Input::JobDone { id, outcome: JobOutcome::Done, .. }) => done.push((id, true)),
                 TaskReport::Input(Input::JobDone { id, outcome: JobOutcome::Failed { .. }, .. }) => {
                     done.push((id, false))

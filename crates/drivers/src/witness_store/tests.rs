@@ -32,7 +32,7 @@ async fn each_number_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) 
     assert_eq!(create(beta, 1, true).await, (1, EntryOrigin::Otherwise));
     assert_eq!(create(beta, 2, true).await, (2, EntryOrigin::AsAsked));
     assert_eq!(create(alpha, 2, false).await, (2, EntryOrigin::Against));
-    assert_eq!(create(beta, 2, true).await, (2, EntryOrigin::Otherwise), "another word was drawn");
+    assert_eq!(create(beta, 2, true).await, (2, EntryOrigin::Otherwise), "the token differs");
     for number in 3..20 {
         let (one, other) = tokio::join!(create(alpha, number, false), create(beta, number, false));
         assert_eq!([one, other].iter().filter(|answer| **answer == (number, EntryOrigin::AsAsked)).count(), 1);
@@ -47,12 +47,12 @@ async fn each_right_is_given_away_once([alpha, beta]: &mut [WitnessClient; 2]) {
     assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1));
     assert_eq!(alpha.request_grant(GroupId(7), 3).await, line(3, 1));
     assert_eq!(beta.request_grant(GroupId(7), 3).await, line(3, 1), "an answer that was lost is given again");
-    assert_eq!(alpha.request_grant(GroupId(8), 1).await, line(1, 0), "another copy has another row");
+    assert_eq!(alpha.request_grant(GroupId(8), 1).await, line(1, 0), "each group has its own sequence");
     for number in 4..14 {
         assert_eq!(alpha.request_grant(GroupId(7), number).await, line(number, 0));
     }
     assert_eq!(beta.request_grant(GroupId(7), 4).await, line(13, 0), "a number that was removed wins nothing");
-    assert_eq!(alpha.request_lease(None).await, Ok(before), "the row of the lease is not touched");
+    assert_eq!(alpha.request_lease(None).await, Ok(before), "the lease is not touched");
 }
 
 #[tokio::test]
@@ -86,7 +86,7 @@ async fn a_mounted_folder_gives_each_number_away_once_and_stays_small() {
     assert_ne!(
         nodes[0].request_lease(None).await.unwrap().0.identity,
         newest.identity,
-        "an emptied folder is another one"
+        "an emptied directory has a new identity"
     );
 }
 

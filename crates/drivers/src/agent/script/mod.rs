@@ -72,21 +72,19 @@ impl ResourceScript {
         environment: Arc<ScriptEnvironment>,
         contract: StatusConvention,
     ) -> ResourceScript {
-        let (answers, runs, codes, empty, alone) = Default::default();
-        let (denies, left, denials) = Default::default();
         ResourceScript {
             path,
             arguments,
             environment,
             contract,
-            answers,
-            runs,
-            codes,
-            inconclusive: empty,
-            status_disabled: alone,
-            stopped_code: denies,
-            left,
-            denials,
+            answers: AtomicBool::new(false),
+            runs: AtomicBool::new(false),
+            codes: AtomicBool::new(false),
+            inconclusive: AtomicBool::new(false),
+            status_disabled: AtomicBool::new(false),
+            stopped_code: AtomicI32::new(0),
+            left: Locked::default(),
+            denials: AtomicU32::new(0),
         }
     }
 

@@ -30,8 +30,13 @@ pub struct UnitHistory {
 impl UnitHistory {
     /// Starts an empty history, with the timeout for unrequested deactivation.
     pub fn new(timeout: Duration) -> UnitHistory {
-        let (ran, moving, restarts) = Default::default();
-        UnitHistory { deactivation_timeout: timeout, ran, moving, restarts, due: None }
+        UnitHistory {
+            deactivation_timeout: timeout,
+            ran: BTreeSet::new(),
+            moving: BTreeMap::new(),
+            restarts: BTreeMap::new(),
+            due: None,
+        }
     }
 
     /// Returns the state to show in `status`, if it is unusual.

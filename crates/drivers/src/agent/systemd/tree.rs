@@ -27,7 +27,8 @@ impl UnitTree {
     pub async fn of(bus: &SystemdBus, name: &str) -> zbus::Result<UnitTree> {
         let unit = UnitSnapshot::of(bus, name).await?;
         let mut known = BTreeSet::from([unit.name.clone()]);
-        let (mut parts, mut open): (Vec<WorkerUnit>, Vec<_>) = (Vec::new(), delegated(&unit).into_iter().collect());
+        let mut parts = Vec::new();
+        let mut open = Vec::from_iter(delegated(&unit));
         while let Some((starts, stops)) = open.pop() {
             let new: Vec<String> = starts.into_iter().filter(|name| known.insert(name.clone())).collect();
             for name in new {

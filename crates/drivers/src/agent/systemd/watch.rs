@@ -23,7 +23,7 @@ pub type StateCallback<'a> = &'a (dyn Fn(Option<ServiceActivity>) + Sync);
 
 impl SystemdUnit {
     /// Waits until the unit fails and is not being restarted, and returns the reason. A completed oneshot unit never
-    /// fails. `patience` limits the time in `deactivating` without a stop job.
+    /// fails. `timeout` limits the time in `deactivating` without a stop job.
     pub async fn wait_for_exit(&self, timeout: Duration, tell: StateCallback<'_>) -> String {
         loop {
             if let Ok(why) = self.watch(timeout, tell).await {

@@ -34,12 +34,12 @@ fn what_fails_is_reported_once_and_a_start_restarts_it_and_what_stands_right_of_
     in_private_network(|| async {
         let stage = ScriptedAgents::new();
         let touch = format!("[ $action = status ] && touch {}", stage.path("asked-${0##*/}").display());
-        let mut agents = vec![stage.agent("a", &touch), stage.agent("b", &touch), stage.agent("c", &touch)];
-        for agent in &mut agents {
+        let mut group = vec![stage.agent("a", &touch), stage.agent("b", &touch), stage.agent("c", &touch)];
+        for agent in &mut group {
             agent.watching.monitor =
                 Some(systole_config::service_options::MonitorInterval::Every(std::time::Duration::from_millis(20)));
         }
-        let mut bench = ExecutorFixture::new(vec![agents], &usual());
+        let mut bench = ExecutorFixture::new(vec![group], &usual());
         assert_eq!(bench.work(0, JobKind::Start).await, JobOutcome::Done);
         // A script must report running before its "stopped" counts.
         let asked = async |name: &str| {

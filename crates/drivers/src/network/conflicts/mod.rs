@@ -108,7 +108,9 @@ impl ConflictDetector {
         let mut fitted = Ok(());
         for segment in segments.iter().filter(|segment| segment.interface.up && segment.interface.is_ethernet()) {
             let mut same = before.extract_if(.., |ear| ear.fits(segment)).next();
-            same.iter_mut().for_each(|ear| ear.asker.update(&snapshot, is_service));
+            if let Some(ear) = &mut same {
+                ear.asker.update(&snapshot, is_service);
+            }
             match same.map_or_else(
                 || ArpSocket::open(&snapshot, segment.clone(), is_service).and_then(ConflictListener::new),
                 Ok,

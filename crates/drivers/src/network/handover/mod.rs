@@ -187,7 +187,7 @@ impl Handover {
         state.sides.first()?;
         let mut names = self.filter.tables(&self.name);
         if state.draining_since.is_some() {
-            // The sides are still needed to end the draining.
+            // The interfaces are still needed to end the draining.
             state.sides.iter_mut().for_each(|side| side.other = None);
             self.filter.remove(&std::mem::take(&mut names));
         } else {

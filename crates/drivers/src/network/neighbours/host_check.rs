@@ -27,7 +27,7 @@ const REFERENCE_HOSTS: usize = 3;
 /// peer is probed as often, so that one lost frame decides nothing.
 const IN_A_ROW: u32 = 2;
 
-/// The examination on one segment.
+/// The host check on one segment.
 struct HostCheck {
     asker: ArpSocket,
     /// Candidates for the reference host. The first one is probed.

@@ -36,7 +36,9 @@ impl KnownHosts {
     /// Sets the router, which is always chosen first.
     pub fn set_router(&mut self, router: Option<IpAddr>, now: Instant) {
         self.router = router;
-        router.into_iter().for_each(|ip| self.record_frame(ip, false, now));
+        if let Some(ip) = router {
+            self.record_frame(ip, false, now);
+        }
     }
 
     /// Records a frame from a host. `answer` is true for a reply, and false for a request.

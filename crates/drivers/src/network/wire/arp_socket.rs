@@ -57,7 +57,8 @@ impl ArpSocket {
         let is_used = |ip: &IpAddr| is_known(ip) || segment.ips.contains(ip) || snapshot.has_ip(*ip);
         let random = || RandomState::new().hash_one(0_u8);
         let decoys = decoys::draw(first, network.map_or(segment.prefix, |on| on.prefix), is_used, random);
-        let (suspects, own_macs) = Default::default();
+        let suspects = ProxySuspects::default();
+        let own_macs = Vec::new();
         let mut asker = ArpSocket { segment, source: None, for_takeover: false, decoys, suspects, own_macs, socket };
         asker.update(snapshot, is_known);
         Ok(asker)

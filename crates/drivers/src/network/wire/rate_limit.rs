@@ -14,7 +14,7 @@ const GATHER: Duration = Duration::from_millis(3);
 const SECOND: Duration = Duration::from_secs(1);
 
 thread_local! {
-    /// All tasks of hands run on one thread.
+    /// The rate limiter of the hands process, all of whose tasks run on one thread.
     pub static ARP_LIMITER: RefCell<ArpRateLimiter> = RefCell::default();
 }
 

@@ -12,7 +12,8 @@ use systole_sys::wait::monotonic_ns;
 use tests::monotonic_ns;
 
 const SECOND_NS: u64 = 1_000_000_000;
-/// The kernel counts whole seconds. A grant may arrive this late without costing one. `Timing::address_lifetime_s` allows for it.
+/// A grant may arrive this late without losing a whole second of kernel lifetime. `Timing::address_lifetime_s` allows
+/// for it.
 const SLACK_NS: u64 = 300_000_000;
 
 /// The leases of this node's service addresses.
@@ -64,7 +65,7 @@ impl AddressLeases {
         self.withheld.remove(&ip);
     }
 
-    /// May the address be on this node at this moment?
+    /// Whether the address may be on this node at this moment.
     pub fn is_valid(&self, ip: IpAddr) -> bool {
         let unlimited = self.lifetime_s.is_none() || !self.granted_ns.contains_key(&ip);
         let lasts = || self.end_ns(ip).is_some_and(|end_ns| monotonic_ns() < end_ns.max(self.extended_ns(ip)));

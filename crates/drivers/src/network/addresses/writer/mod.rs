@@ -37,8 +37,14 @@ pub struct AddressWriter {
 impl AddressWriter {
     /// Creates a writer that has written nothing yet.
     pub fn new(reporter: NetworkReporter) -> AddressWriter {
-        let (removals, ends, fixed) = Default::default();
-        AddressWriter { removals, ends, fixed, reported: Vec::new(), longest_s: FOREVER, reporter }
+        AddressWriter {
+            removals: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            fixed: BTreeMap::new(),
+            reported: Vec::new(),
+            longest_s: FOREVER,
+            reporter,
+        }
     }
 
     /// Adds the addresses, or renews those that exist. Tries all, and returns the first error.
