@@ -1,5 +1,14 @@
 //! Runs several machines in Linux namespaces on one host, for tests, benchmarks and `systole demo`. The lab treats
 //! Systole as a black box: it controls power and cables, and observes addresses and HTTP responses.
+//!
+//! Start with [`LabPair`], the usual two-node setup, or build another from a [`Lab`].
+//!
+//! - `lab`, `node`, `member`, `pair`, `client`: the machines and the software on them.
+//! - `network`: the switch and the cables.
+//! - `measure`, `status`: outages, address ownership and the daemon's own status.
+//! - `namespace`, `process`, `scratch`, `stop`: process control and cleanup.
+//! - `legacy`, `minio`: third-party servers to test against.
+//! - `permit`, `skip`: scheduling and skipping of tests.
 #![forbid(unsafe_code)]
 
 mod client;

@@ -111,7 +111,6 @@ fn wait_for_processors() -> MutexGuard<'static, ()> {
 fn busy_during(time: Duration) -> u64 {
     let before = read_times();
     std::thread::sleep(time);
-    let before = before;
     let after = read_times();
     let all = after.0.saturating_sub(before.0);
     // If no tick has passed, assume full load.
@@ -153,7 +152,7 @@ mod tests {
                 scope.spawn(move || {
                     let kind = [PermitKind::Shared, PermitKind::Alone][number % 2];
                     let _turn = TestPermit::of(kind);
-                    // A test that has a turn gets a second one, even while another test waits to be alone.
+                    // A test that holds a permit gets a second one, even while another test waits to run alone.
                     let _second = TestPermit::take();
                     INSIDE[kind as usize].fetch_add(1, Ordering::SeqCst);
                     for _ in 0..5 {

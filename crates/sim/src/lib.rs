@@ -3,6 +3,12 @@
 //! The real core, encoder and decoder run through their public interfaces. This crate supplies the world around them
 //! (nodes, links, agents and faults), and an oracle that checks invariants after every event. It runs random seeds, the
 //! scenarios, `systole rehearse` and `systole plan`.
+//!
+//! - Inputs: `plan` describes a cluster, `script` its timed actions, and `generate` derives both from a seed.
+//! - Model: `world` is the event loop over `node`, `network` and `legacy_peer`; `actions` injects the faults.
+//! - Checks: `oracle` holds the invariants.
+//! - Drivers: `run` plays one script, `hunt` many seeds, `scope` small exhaustive searches, `scenario` written stories,
+//!   and `rehearse` the faults of a user's configuration. `shrink` minimises a failing script.
 #![forbid(unsafe_code)]
 
 mod actions;

@@ -107,7 +107,8 @@ fn check(dir: &Path, bless: bool) -> Result<Option<&'static str>, String> {
 
 /// Returns a line-by-line diff with full context.
 fn difference(expected: &str, came: &str) -> String {
-    let (old, new): (Vec<&str>, Vec<&str>) = (expected.lines().collect(), came.lines().collect());
+    let old: Vec<&str> = expected.lines().collect();
+    let new: Vec<&str> = came.lines().collect();
     // The lengths of the longest common subsequences of all suffixes.
     let mut common = vec![vec![0; new.len() + 1]; old.len() + 1];
     for (i, left) in old.iter().enumerate().rev() {
@@ -122,8 +123,8 @@ fn difference(expected: &str, came: &str) -> String {
     while i < old.len() || j < new.len() {
         if i < old.len() && j < new.len() && old[i] == new[j] {
             writeln!(text, "  {}", old[i]).unwrap();
-            i = i + 1;
-            j = j + 1;
+            i += 1;
+            j += 1;
         } else if j == new.len() || i < old.len() && common[i + 1][j] >= common[i][j + 1] {
             writeln!(text, "- {}", old[i]).unwrap();
             i += 1;

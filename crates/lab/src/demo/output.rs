@@ -64,7 +64,7 @@ impl OrderedOutput {
         });
     }
 
-    /// Runs `tell` with the output locked. A closed pipe (`| head`) stops the demo, like Ctrl-C.
+    /// Runs a closure with the output locked. A closed pipe (`| head`) stops the demo, like Ctrl-C.
     fn with(&self, tell: impl FnOnce(&mut OutputState, &mut dyn Write) -> std::io::Result<()>) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         let mut out = std::io::stdout().lock();

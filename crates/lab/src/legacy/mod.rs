@@ -57,7 +57,8 @@ impl<'a> LegacyHeartbeat<'a> {
     /// dpkg-query or tar fails.
     pub fn install(node: &'a LabNode) -> Result<LegacyHeartbeat<'a>> {
         unpack(node, PACKAGES, OWNED)?;
-        // On a busy machine its scripts write a command to the FIFO in pieces, and its daemon drops that as an empty message.
+        // Buffer the writes: on a busy machine Heartbeat's scripts write a command to the FIFO in pieces, which its
+        // daemon drops as an empty message.
         let path = node.disk("/etc/ha.d/shellfuncs");
         let functions = std::fs::read_to_string(&path)?.replace("| cat - >>", "| dd obs=4096 status=none >>");
         // Removed first, in case it is a link to a file of the host.
@@ -99,7 +100,7 @@ impl<'a> LegacyHeartbeat<'a> {
         self.node.pids(|seen| seen.name == "heartbeat")
     }
 
-    /// `cl_status WORDS`.
+    /// Runs `cl_status` with these arguments.
     ///
     /// # Errors
     /// The machine is off, or the command times out. A non-zero exit status is not an error.

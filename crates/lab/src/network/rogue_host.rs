@@ -38,7 +38,7 @@ pub struct RogueHost {
 impl RogueHost {
     /// Creates the host at `address` (with prefix length), and starts capturing.
     pub(crate) fn new(stop: &StopSignal, switch: &LabSwitch, address: &str, directory: &Path) -> Result<RogueHost> {
-        let log = directory.join("stranger.log");
+        let log = directory.join("rogue-host.log");
         let namespace = Namespace::start(stop, NETWORK, "ip link set lo up", &[], &log)?;
         let port = switch.connect(&namespace, &LabInterface::new("eth0"))?;
         interface_up(&namespace, address)?;
@@ -100,7 +100,7 @@ impl PacketCapture {
         socket.set_read_timeout(Some(Duration::from_millis(100)))?;
         let shared = Arc::new(CaptureState::default());
         let worker = Arc::clone(&shared);
-        let thread = std::thread::Builder::new().name("ear".into()).spawn(move || worker.listen(&socket))?;
+        let thread = std::thread::Builder::new().name("capture".into()).spawn(move || worker.listen(&socket))?;
         Ok(PacketCapture { shared, thread: Some(thread) })
     }
 

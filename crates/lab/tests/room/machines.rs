@@ -52,7 +52,7 @@ fn steady(pair: &Pair, prober: &HttpProber, who: &str, count: usize) {
     wait(pair, &format!("{count} pages of {who}"), || prober.look(|seen| seen.steady(from, who, count)));
 }
 
-/// `count` requests that were sent after this call began have failed.
+/// Waits until `count` newly sent requests have failed.
 fn failing(pair: &Pair, prober: &HttpProber, count: usize) {
     let from = Instant::now();
     wait(pair, &format!("{count} failed requests"), || {

@@ -85,7 +85,8 @@ impl SimWorld {
         }
     }
 
-    /// Does a start that has failed wait for the peer to catch up? As in hands, it does so for a minute at most.
+    /// Does the node stay primary after a failed start, so that the peer can catch up? The hands process allows that
+    /// for a minute at most.
     pub(crate) fn keeps_primary(&self, node: usize, group: usize) -> bool {
         let resource = &self.nodes[node].resources[group];
         let steer = self.data[group].replicas.get(node).and_then(|half| half.steer);
@@ -115,7 +116,9 @@ impl SimWorld {
             half.alone = false;
             half.follows = false;
             half.has_followed = false;
-            half.steer.iter_mut().for_each(|(_, done)| *done = false);
+            if let Some((_, done)) = &mut half.steer {
+                *done = false;
+            }
         }
     }
 
@@ -123,7 +126,9 @@ impl SimWorld {
     pub(crate) fn reset_replicas(&mut self, node: usize, power: bool) {
         for group in self.replicated_groups() {
             let half = &mut self.data[group].replicas[node];
-            (half.steer, half.told, half.follows) = (None, None, half.follows && power);
+            half.steer = None;
+            half.told = None;
+            half.follows &= power;
         }
     }
 

@@ -107,7 +107,8 @@ fn fault(random: &mut SeededRandom, plan: &ClusterPlan) -> Vec<LastingFault> {
     }
 }
 
-/// A backup and its restore. Only during a partition do the nodes create numbers that a restore can lose.
+/// Backs up and restores the witness store around a partition, because only then do the nodes write lease entries that
+/// a restore can lose.
 fn restore(random: &mut SeededRandom) -> Vec<SimAction> {
     let backup =
         SimAction::Fault { trouble: LastingFault::Witness(SimWitnessFault::Restored), ms: Some(BACKUP_AGE_MS) };

@@ -19,7 +19,7 @@ pub fn generate_host_probe(seed: u64) -> SimScript {
 }
 
 fn act(random: &mut SeededRandom) -> SimAction {
-    // As many pauses of a tenth of a second as of ten seconds.
+    // Draw durations on a logarithmic scale, so that short pauses are as common as long ones.
     let longest_ms = 50 << random.below(9);
     let node = random.index(2);
     let ms = 1 + random.below(longest_ms);

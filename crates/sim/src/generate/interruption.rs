@@ -16,7 +16,7 @@ const WATCHED_MS: u64 = 90_000;
 pub fn generate_interruption(seed: u64) -> SimScript {
     let mut random = SeededRandom::new(seed);
     let mut plan = pair(&mut random);
-    // As many interruptions of half a second as of half a minute.
+    // Draw durations on a logarithmic scale, so that short interruptions are as common as long ones.
     let longest_ms = 500 << random.below(7);
     let node = random.index(2);
     let ms = 1 + random.below(longest_ms);
@@ -25,7 +25,8 @@ pub fn generate_interruption(seed: u64) -> SimScript {
     let events = match random.below(8) {
         0..3 => vec![SimAction::Freeze { node, ms, told: random.chance(500) }],
         3 => vec![SimAction::Pause { node, ms }],
-        // With a second link a lost carrier is reported to the peer, which is no guess.
+        // Only with a single link: over a second one the node reports its lost carrier, so the peer needs no failure
+        // detection.
         4 if plan.links.len() == 1 => {
             vec![blocked, lasting(LastingFault::Carrier { node, link: 0 }, 1 + random.below(ms))]
         }

@@ -227,7 +227,7 @@ const SEPARATELY_GENERATED: [SimFaultKind; 8] = [
     SimFaultKind::Mute,
     SimFaultKind::Witness,
 ];
-/// The faults that `misfortune` skips: they are generated elsewhere or belong to the plan. The first two are skipped
+/// The faults that `random_fault` skips: they are generated elsewhere or belong to the plan. The first two are skipped
 /// only on serial links.
 const ELSEWHERE: [SimFaultKind; 13] = [
     SimFaultKind::Carrier,

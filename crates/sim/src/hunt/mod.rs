@@ -54,7 +54,7 @@ pub enum HuntUpdate<'a> {
 /// The interval between progress reports.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
-/// Runs the seeds, and reports progress and failures to `tell`.
+/// Runs the seeds, and reports progress and failures to the callback.
 pub fn hunt(which: &HuntOptions, tell: impl Fn(HuntUpdate<'_>)) -> HuntResults {
     let begun = Instant::now();
     let next = AtomicU64::new(which.from);

@@ -23,7 +23,7 @@ pub(crate) struct DecodeCache {
 impl DecodeCache {
     /// Decodes a datagram. `wrong` tells which of the two sets of keys `keys` is.
     pub(crate) fn read(&mut self, parcel: &InFlightFrame, keys: &KeyRing, wrong: bool) -> DecodedDatagram {
-        if let Some(said) = parcel.said(wrong) {
+        if let Some(said) = parcel.intact_message(wrong) {
             return Ok(said.clone());
         }
         let bytes = parcel.bytes();

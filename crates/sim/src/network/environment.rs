@@ -28,7 +28,7 @@ pub(crate) struct NodeEnvironment {
     pub(crate) looks: (Vec<String>, u64),
     /// The result of the last round, unless packet loss made it random.
     pub(crate) reported: Option<Reachable>,
-    /// With a limit on ICMP: the moment at which the machine has its whole burst again.
+    /// With an ICMP rate limit, the time at which the token bucket is full again.
     pub(crate) icmp_refilled: u64,
     /// The host probe of each peer.
     pub(crate) host_probes: Vec<Option<crate::network::host_probe::SimHostProbe>>,

@@ -47,7 +47,7 @@ impl InFlightFrame {
     pub(crate) fn bytes(&self) -> &Arc<[u8]> {
         match self {
             InFlightFrame::Bytes(bytes) => bytes,
-            InFlightFrame::Letter(letter, form) => letter.spelled[*form as usize].get_or_init(|| letter.spell(*form)),
+            InFlightFrame::Letter(letter, form) => letter.spelled[*form as usize].get_or_init(|| letter.encode(*form)),
         }
     }
 
@@ -61,7 +61,7 @@ impl InFlightFrame {
     }
 
     /// Returns the message without decoding, if it is undamaged and the receiver has the sender's key.
-    pub(crate) fn said(&self, wrong: bool) -> Option<&Message> {
+    pub(crate) fn intact_message(&self, wrong: bool) -> Option<&Message> {
         match self {
             InFlightFrame::Letter(letter, _) if letter.wrong == wrong => Some(&letter.said),
             _ => None,
@@ -70,14 +70,15 @@ impl InFlightFrame {
 }
 
 impl LazyFrame {
-    fn spell(&self, form: SimEncoding) -> Arc<[u8]> {
-        // Encoding succeeded when the length was computed, in a rehearsal for a message of the same shape.
+    fn encode(&self, form: SimEncoding) -> Arc<[u8]> {
+        // This cannot fail: the message was already encoded to compute its length (in a rehearsal, one of the same
+        // shape was).
         let frame = message::encode(&self.said, &self.stamp).unwrap_or_default();
-        spell(&frame, &self.keys, form)
+        encode_frame(&frame, &self.keys, form)
     }
 }
 
-fn spell(frame: &Frame, keys: &KeyRing, form: SimEncoding) -> Arc<[u8]> {
+fn encode_frame(frame: &Frame, keys: &KeyRing, form: SimEncoding) -> Arc<[u8]> {
     match form {
         SimEncoding::Net => encode_net(frame, keys).into(),
         SimEncoding::Text => encode_text(frame, keys).into(),
@@ -123,8 +124,8 @@ impl SimWorld {
         } else {
             let frame = message::encode(said, &stamp)?;
             if said.sequence.is_none_or(|number| number.0 % ENCODED_EVERY == 0) {
-                let [net, text] =
-                    [SimEncoding::Net, SimEncoding::Text].map(|form| InFlightFrame::Bytes(spell(&frame, &keys, form)));
+                let [net, text] = [SimEncoding::Net, SimEncoding::Text]
+                    .map(|form| InFlightFrame::Bytes(encode_frame(&frame, &keys, form)));
                 return Ok((net, text));
             }
             self.empty_frame_len + text_weight(&frame)

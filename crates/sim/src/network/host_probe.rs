@@ -35,7 +35,7 @@ pub(crate) struct SimHostProbe {
     /// Answers on their way, and when each arrives.
     coming: Vec<(u64, HostProbeProtocol)>,
     answered_at: u64,
-    /// Since when every question could have been answered.
+    /// Since when the peer has been reachable for every probe.
     reached_since: Option<u64>,
 }
 
@@ -79,7 +79,8 @@ impl SimWorld {
             if !self.is_calm() || !host_probe.links.iter().any(|link| self.hosts_connected(index, other, *link)) {
                 let period = nanos(host_probe.pulser.pause());
                 host_probe.answered_at += (self.now - host_probe.answered_at) / period * period;
-                (host_probe.step, host_probe.next) = (SimProbeStep::Ask, host_probe.answered_at + period);
+                host_probe.step = SimProbeStep::Ask;
+                host_probe.next = host_probe.answered_at + period;
                 self.push(host_probe.next, ScheduledEvent::HostProbe { node: index, other });
             }
             self.nodes[index].view.host_probes[other] = Some(host_probe);

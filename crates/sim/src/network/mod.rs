@@ -324,7 +324,9 @@ impl SimWorld {
             },
             SimLinkKind::Serial { .. } => {
                 let node = &mut self.nodes[to];
-                if let Some(said) = parcel.said(node.wrong_key > 0).filter(|_| node.streams[link].is_idle()) {
+                if let Some(said) = parcel.intact_message(node.wrong_key > 0)
+                    && node.streams[link].is_idle()
+                {
                     return self.receive_message(to, link, said.clone(), at);
                 }
                 node.streams[link].push(parcel.bytes());

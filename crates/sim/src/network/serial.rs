@@ -50,12 +50,15 @@ impl SimSerialQueue {
     pub(crate) fn delay(&mut self, span: u64, edit: impl Fn(&mut InFlightFrame)) {
         self.busy_until += span;
         for beat in &mut self.waited {
-            (beat.until, beat.arrives) = (beat.until + span, beat.arrives + span);
-            beat.newer.iter_mut().for_each(&edit);
+            beat.until += span;
+            beat.arrives += span;
+            if let Some(newer) = &mut beat.newer {
+                edit(newer);
+            }
         }
     }
 
-    /// Returns the frame that actually arrives: `parcel`, or the heartbeat that replaced it.
+    /// Returns the frame that actually arrives: the given one, or the heartbeat that replaced it.
     pub(crate) fn deliver(&mut self, parcel: InFlightFrame, now: u64) -> InFlightFrame {
         let waited = self.waited.iter_mut().find(|beat| beat.arrives == now);
         waited.and_then(|beat| beat.newer.take()).unwrap_or(parcel)

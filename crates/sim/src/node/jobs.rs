@@ -189,7 +189,10 @@ impl SimWorld {
         node.hands_incarnation += 1;
         node.releasing_until = None;
         node.pending_writes = 0;
-        node.resources.iter_mut().for_each(|r| (r.job, r.told) = (None, None));
+        for resource in &mut node.resources {
+            resource.job = None;
+            resource.told = None;
+        }
         self.reset_replicas(index, true);
         self.trace(|w| format!("{}: hands is killed", w.nodes[index].name));
         self.input(index, Input::HandsDown);
@@ -247,7 +250,7 @@ impl SimWorld {
         self.trace(|w| format!("{}: the hands process reports that everything is released", w.nodes[index].name));
         let forgot = self.oracle.is_forgetful(index);
         for message in words {
-            self.oracle.said(index, message, None, self.now);
+            self.oracle.note_sent(index, message, None, self.now);
             self.send(index, message);
         }
         if forgot {
@@ -275,7 +278,8 @@ fn end_start(resource: &mut SimResource) -> JobOutcome {
     if resource.faults.start_fails == 0 && resource.faults.hangs == 0 {
         // The address is up in any case. The agent's report about the service is believed.
         resource.lied = resource.faults.start_lies > 0;
-        (resource.down, resource.warm) = (None, !resource.lied);
+        resource.down = None;
+        resource.warm = !resource.lied;
         resource.found = if resource.lied { GroupCondition::Partial } else { GroupCondition::Running };
         return JobOutcome::Done;
     }

@@ -78,7 +78,7 @@ impl NodeLogic {
         }
     }
 
-    /// Returns the moment from which address lifetimes count, given a heartbeat sent at `said`.
+    /// Returns the moment from which address lifetimes count, given the time at which a heartbeat was sent.
     pub(crate) fn lifetime_from(&self, said: Moment) -> Moment {
         match self {
             NodeLogic::Systole(core) => core.lifetime_from(said),

@@ -77,7 +77,7 @@ impl SimWorld {
         let watch = &self.oracle.watches[to];
         // Requests do not establish an incarnation.
         let opened = self.oracle.heard[to][from].as_ref().is_some_and(|heard| heard.number.0 == generation);
-        let heard_for = self.oracle.life_heard_for(to, from).filter(|_| opened);
+        let heard_for = if opened { self.oracle.life_heard_for(to, from) } else { None };
         let speaks = matches!(message.body, MessageBody::Status { .. });
         let near = watch.heard_before(from, number, if speaks { FAR } else { MISSED_MAX });
         let followed = near && heard_for.is_some_and(|span| span > doubt);

@@ -20,7 +20,10 @@ const DAY_S: u64 = 24 * 3600;
 impl SimWorld {
     /// Reports the past week's heartbeat gaps to the core, as the hands process does at each start.
     pub(crate) fn report_gaps(&mut self, index: usize) {
-        let Some(worst_ms) = self.plan.worst_gap_ms.filter(|_| !self.nodes[index].legacy) else { return };
+        if self.nodes[index].legacy {
+            return;
+        }
+        let Some(worst_ms) = self.plan.worst_gap_ms else { return };
         self.oracle.watches[index].known_gap_ms = Some(worst_ms);
         let host_probe_ms = self.oracle.watches[index].probe_gap_ms;
         for other in (0..self.nodes.len()).filter(|other| *other != index) {

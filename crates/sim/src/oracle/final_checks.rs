@@ -136,7 +136,12 @@ pub(crate) fn lose_one(world: &mut SimWorld) -> Result<(), InvariantViolation> {
 /// must agree on the membership and keep exactly the groups that they have.
 pub(crate) fn lose_some(world: &mut SimWorld) -> Result<(), InvariantViolation> {
     let count = world.nodes.len();
-    let lost: Vec<usize> = (1..count).filter(|_| world.random.chance(400)).collect();
+    let mut lost = Vec::new();
+    for node in 1..count {
+        if world.random.chance(400) {
+            lost.push(node);
+        }
+    }
     for node in &lost {
         match world.random.below(3) {
             0 => world.power_cut(*node, None),

@@ -140,7 +140,9 @@ impl SimWorld {
                 watch.jobs.clear();
                 for (id, _) in found.iter().filter(|(_, c)| *c == GroupCondition::Stopped) {
                     let group = self.plan.groups().iter().position(|g| g.id == *id);
-                    group.map(|group| watch.stuck.remove(&group));
+                    if let Some(group) = group {
+                        watch.stuck.remove(&group);
+                    }
                 }
             }
             Input::JobDone { id, outcome, .. } => {

@@ -214,7 +214,7 @@ impl InvariantOracle {
     }
 
     /// Records a sent message, and checks S11. `newest` is the number of the node's newest heartbeat.
-    pub(crate) fn said(&mut self, node: usize, message: &Message, newest: Option<Sequence>, now: u64) {
+    pub(crate) fn note_sent(&mut self, node: usize, message: &Message, newest: Option<Sequence>, now: u64) {
         let (Some(generation), Some(sequence)) = (message.generation, message.sequence) else { return };
         let before = self.newest[node];
         if self.forgetful[node] {

@@ -1,4 +1,4 @@
-//! Checks L14: a node reports a dead service as healthy for no longer than detection takes. See services.rs for the
+//! Checks L14: a node reports a dead service as healthy for no longer than detection takes. See node/services.rs for the
 //! reaction to the failure.
 
 use super::Invariant;

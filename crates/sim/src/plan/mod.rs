@@ -201,7 +201,9 @@ impl ClusterPlan {
         self.add_replica(group, false);
         for settings in &mut self.settings {
             let Some(group) = settings.groups.get_mut(group) else { continue };
-            group.replica.iter_mut().for_each(|copy| copy.reports = true);
+            if let Some(replica) = &mut group.replica {
+                replica.reports = true;
+            }
             group.has_data = settings.third.is_none();
         }
     }

@@ -13,7 +13,7 @@ use crate::clock::{MS, SECOND};
 use crate::plan::ClusterPlan;
 use crate::run::nanos;
 use crate::scenario::StoryLine;
-use crate::scenario::timeline::lines as telling_lines;
+use crate::scenario::timeline::lines as timeline_lines;
 use crate::script::{SimAction, TimedAction};
 use crate::world::SimWorld;
 use crate::world::run_log::RunLog;
@@ -132,7 +132,7 @@ impl RehearsalCluster {
         let words = |step: &TimedAction| catalogue::name(std::slice::from_ref(step), self.plan());
         let story: Vec<StoryLine> =
             acts.iter().map(|step| StoryLine { at_ms: begun / MS + step.at_ms, words: words(step) }).collect();
-        let lines = telling_lines(self.plan(), &story, &chronicle, end);
+        let lines = timeline_lines(self.plan(), &story, &chronicle, end);
         let since = |at: u64| at.saturating_sub(begun) as f64 / SECOND as f64;
         RehearsalTimeline { lines: lines.into_iter().map(|(at, who, what)| (since(at), who, what)).collect(), courses }
     }

@@ -21,7 +21,7 @@ fn lossless(stage: &RehearsalCluster) -> Vec<RehearsedIncident> {
     stage.catalogue().into_iter().filter(|incident| !incident.name.starts_with("loss")).collect()
 }
 
-/// Plays acts once. Returns the course of each group, and the number of inputs that the cores handled.
+/// Plays the actions once. Returns the outcome for each group, and the number of inputs that the cores handled.
 fn run(
     stage: &RehearsalCluster,
     acts: &[TimedAction],
@@ -89,8 +89,8 @@ fn single_faults_end_alike_with_and_without_skipping() {
         let mut full = 0;
         for fault in lossless(&stage).iter().step_by(every) {
             let costs = compare(&stage, &fault.name, &fault.acts, fault.lasts_ms);
-            short = short + costs[0];
-            full = full + costs[1];
+            short += costs[0];
+            full += costs[1];
         }
         assert!(short < full, "{layout}: nothing was skipped at {keepalive_ms} ms");
     }

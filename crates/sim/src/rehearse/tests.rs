@@ -136,16 +136,16 @@ fn frozen_node_counts_as_neither_serving_nor_holding() {
 /// maintenance.
 #[test]
 fn a_maintenance_ends_by_itself_under_every_fault_and_leaves_no_group_without_an_owner() {
-    const PEACE_MS: u64 = 60_000;
+    const MAINTENANCE_MS: u64 = 60_000;
     let stage = stage(HA_CF);
     for asked in 0..2 {
-        let ask = ClusterRequest::Maintain { groups: vec![], for_ms: Some(PEACE_MS), why: String::new() };
+        let ask = ClusterRequest::Maintain { groups: vec![], for_ms: Some(MAINTENANCE_MS), why: String::new() };
         let begins = TimedAction { at_ms: 0, act: SimAction::Ask { node: asked, ask } };
         for incident in stage.catalogue() {
             let later = incident.acts.iter().map(|step| TimedAction { at_ms: step.at_ms + 5000, ..step.clone() });
             let acts: Vec<TimedAction> = [begins.clone()].into_iter().chain(later).collect();
             let usual = &trial::play(&stage.world, &incident.acts, incident.lasts_ms, 1)[0];
-            let course = &trial::play(&stage.world, &acts, Some(PEACE_MS + 5000), 1)[0];
+            let course = &trial::play(&stage.world, &acts, Some(MAINTENANCE_MS + 5000), 1)[0];
             let served = |stands| matches!(stands, GroupLocation::On(_));
             assert!(
                 served(course.lasting) || !served(usual.lasting),

@@ -42,13 +42,13 @@ pub struct RunReport {
     pub trace: Vec<TraceLine>,
 }
 
-/// Runs the script of a seed. `told` enables the trace.
-pub fn run(seed: u64, told: bool) -> RunReport {
-    RunReport { seed, ..play(&generate_script(seed), told) }
+/// Runs the script of a seed. `traced` enables the trace.
+pub fn run(seed: u64, traced: bool) -> RunReport {
+    RunReport { seed, ..play(&generate_script(seed), traced) }
 }
 
 /// Runs a seed of harmless faults, which must move no group.
-pub fn run_harmless(seed: u64, told: bool) -> RunReport {
+pub fn run_harmless(seed: u64, traced: bool) -> RunReport {
     let (boot, rest) = generate_harmless(seed);
     let story = |world: &mut SimWorld| {
         apply_script(world, &boot)?;
@@ -64,11 +64,11 @@ pub fn run_harmless(seed: u64, told: bool) -> RunReport {
         }
         world.check_invariants()
     };
-    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, told), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, traced), story).0 }
 }
 
 /// Runs a seed of half-broken parts. After each fault, a cluster that reports no problem must survive the loss of a node.
-pub fn run_ready(seed: u64, told: bool) -> RunReport {
+pub fn run_ready(seed: u64, traced: bool) -> RunReport {
     let (boot, phases) = generate_half_broken(seed);
     let story = |world: &mut SimWorld| {
         apply_script(world, &boot)?;
@@ -77,11 +77,11 @@ pub fn run_ready(seed: u64, told: bool) -> RunReport {
             ready::demand_readiness(world)
         })
     };
-    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, told), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(boot.plan.clone(), boot.dice, traced), story).0 }
 }
 
 /// Runs a seed in which the host probe must not cause a failover from a node that clients reach.
-pub fn run_host_probe(seed: u64, told: bool) -> RunReport {
+pub fn run_host_probe(seed: u64, traced: bool) -> RunReport {
     let script = generate_host_probe(seed);
     let story = |world: &mut SimWorld| {
         apply_script(world, &script)?;
@@ -91,19 +91,19 @@ pub fn run_host_probe(seed: u64, told: bool) -> RunReport {
         }
         world.check_invariants()
     };
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, told), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
 }
 
 /// Runs a seed of one interruption twice, with and without fast failure detection.
-pub fn run_interruption(seed: u64, told: bool) -> RunReport {
+pub fn run_interruption(seed: u64, traced: bool) -> RunReport {
     let script = generate_interruption(seed);
     let story = |world: &mut SimWorld| outage::compare_with_deadtime(world, &script);
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, told), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
 }
 
 /// Runs a seed of a pair with replicas or fence devices. After the repair, every group must run and every replica be in
 /// sync.
-pub fn run_data(seed: u64, told: bool) -> RunReport {
+pub fn run_data(seed: u64, traced: bool) -> RunReport {
     let script = generate_data(seed);
     let story = |world: &mut SimWorld| {
         apply_script(world, &script)?;
@@ -125,12 +125,12 @@ pub fn run_data(seed: u64, told: bool) -> RunReport {
         world.run(5 * SECOND)?;
         world.demand_in_sync()
     };
-    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, told), story).0 }
+    RunReport { seed, ..play_in(SimWorld::new(script.plan.clone(), script.dice, traced), story).0 }
 }
 
-/// Runs a script. `told` enables the trace.
-pub fn play(script: &SimScript, told: bool) -> RunReport {
-    play_in(SimWorld::new(script.plan.clone(), script.dice, told), |world| apply_script(world, script)).0
+/// Runs a script. `traced` enables the trace.
+pub fn play(script: &SimScript, traced: bool) -> RunReport {
+    play_in(SimWorld::new(script.plan.clone(), script.dice, traced), |world| apply_script(world, script)).0
 }
 
 /// Runs a script and records one node. Returns one recording for each of its incarnations.
@@ -138,7 +138,7 @@ pub fn play_recorded(script: &SimScript, node: usize) -> (RunReport, Vec<Vec<Rec
     let mut world = SimWorld::new(script.plan.clone(), script.dice, false);
     world.tape = Some(NodeRecorder::new(node));
     let (report, tape) = play_in(world, |world| apply_script(world, script));
-    (report, tape.map(NodeRecorder::lives).unwrap_or_default())
+    (report, tape.map(NodeRecorder::recordings).unwrap_or_default())
 }
 
 fn play_in(

@@ -7,7 +7,7 @@ use systole_types::{ClusterResponse, ClusterStatus, Event, NodeName, UnknownLoca
 /// The arguments of `show`.
 pub(super) const TOPICS: [&str; 6] = ["jobs", "links", "maintenance", "pings", "probes", "rules"];
 
-/// The lines for one entry of the chronicle.
+/// Returns the optional lines for one entry of the run log.
 pub(super) fn lines(what: &RunEvent, shown: &[String]) -> Vec<String> {
     let detail = match what {
         RunEvent::Answered { answer: ClusterResponse::Status(seen), .. } => return status(seen),

@@ -386,8 +386,8 @@ fn read_ms(text: &str) -> Result<u64, ScriptError> {
     if part.len() > 3 || part.is_empty() {
         return Err(wrong());
     }
-    let (whole, part): (u64, u64) =
-        (whole.parse().map_err(|_| wrong())?, format!("{part:0<3}").parse().map_err(|_| wrong())?);
+    let whole: u64 = whole.parse().map_err(|_| wrong())?;
+    let part: u64 = format!("{part:0<3}").parse().map_err(|_| wrong())?;
     if whole >= SECONDS_MAX {
         return Err(ScriptError::TimeTooLong(text.into(), SECONDS_MAX));
     }

@@ -57,7 +57,9 @@ fn ha_cf(plan: &ClusterPlan) -> String {
         Some(ThirdVoter::Store { name, .. }) => drop(writeln!(text, "#@ witness {name}")),
         Some(ThirdVoter::Node) | None => {}
     }
-    if let Some(first) = plan.settings.first().filter(|_| !plan.hosts().is_empty()) {
+    if let Some(first) = plan.settings.first()
+        && !plan.hosts().is_empty()
+    {
         let hosts: Vec<&str> = plan.hosts().iter().map(systole_types::NodeName::as_str).collect();
         let _ = writeln!(text, "ping {}\ndeadping {}ms", hosts.join(" "), first.deadping.as_millis());
     }

@@ -80,7 +80,7 @@ impl SimWorld {
                 let newest = self.nodes[index].core.as_ref().and_then(NodeLogic::newest_beat);
                 self.renew_addresses(index, &message);
                 if !self.rehearses {
-                    self.oracle.said(index, &message, newest, self.now);
+                    self.oracle.note_sent(index, &message, newest, self.now);
                     self.check_claims(index, &message);
                 }
                 self.send(index, &message);

@@ -54,7 +54,7 @@ impl AddressMonitor {
         AddressMonitor::with_extra_addresses(address, BTreeSet::new())
     }
 
-    /// Monitors `address`, and also records when the additional addresses in `crowd` are added.
+    /// Monitors `address`, and also records when each of the additional addresses is added.
     ///
     /// # Errors
     /// The pipe or thread cannot be created.
@@ -72,14 +72,14 @@ impl AddressMonitor {
     /// Starts monitoring a machine, which must not have the address yet.
     pub(crate) fn watch(&self, machine: &str, namespace: &Namespace) -> Result<()> {
         let socket = namespace.in_network(address_events)?;
-        self.inner.book().sockets.insert(machine.to_owned(), Arc::new(socket));
+        self.inner.lock().sockets.insert(machine.to_owned(), Arc::new(socket));
         self.inner.nudge();
         Ok(())
     }
 
     /// Records that `machine` lost power at `at`. Closes its socket, which would keep its network namespace alive.
     pub(crate) fn forget(&self, machine: &str, at: Instant) {
-        let mut book = self.inner.book();
+        let mut book = self.inner.lock();
         book.sockets.remove(machine);
         book.crowds.remove(machine);
         // Discard events after the power failure, such as a refresh. Otherwise the machine would appear to hold the
@@ -141,7 +141,7 @@ impl AddressMonitor {
     /// Events were lost.
     pub fn extra_addresses_up(&self, machine: &str) -> Result<Option<(Instant, Instant)>> {
         self.events()?;
-        let book = self.inner.book();
+        let book = self.inner.lock();
         let all = book.crowds.get(machine).filter(|crowd| crowd.up.len() == self.inner.crowd.len());
         Ok(all.and_then(|crowd| Some((*crowd.up.values().min()?, *crowd.up.values().max()?))))
     }
@@ -149,7 +149,7 @@ impl AddressMonitor {
     fn events(&self) -> Result<Vec<(Instant, String, bool)>> {
         // The monitoring thread may not have been scheduled since the last event.
         self.inner.collect();
-        let book = self.inner.book();
+        let book = self.inner.lock();
         match &book.trouble {
             Some(trouble) => bail!("{trouble}"),
             None => Ok(book.events.clone()),
@@ -159,7 +159,7 @@ impl AddressMonitor {
 
 impl Drop for AddressMonitor {
     fn drop(&mut self) {
-        self.inner.book().ending = true;
+        self.inner.lock().ending = true;
         self.inner.nudge();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -168,7 +168,7 @@ impl Drop for AddressMonitor {
 }
 
 impl AddressMonitorState {
-    fn book(&self) -> MutexGuard<'_, AddressEvents> {
+    fn lock(&self) -> MutexGuard<'_, AddressEvents> {
         // A panic in another thread leaves the recorded events valid.
         self.book.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
@@ -180,7 +180,7 @@ impl AddressMonitorState {
     fn run(&self) {
         loop {
             let sockets: Vec<Arc<OwnedFd>> = {
-                let book = self.book();
+                let book = self.lock();
                 if book.ending {
                     return;
                 }
@@ -199,7 +199,7 @@ impl AddressMonitorState {
     /// Reads until no machine has more to report. After a single pass, a gain on the second machine could be recorded before the
     /// earlier loss on the first, which would look like a split brain.
     fn collect(&self) {
-        let mut book = self.book();
+        let mut book = self.lock();
         let at = Instant::now();
         loop {
             let known = book.events.len();

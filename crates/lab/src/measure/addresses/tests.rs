@@ -1,4 +1,4 @@
-//! Unit tests for `holders`.
+//! Tests of the address monitor's split-brain accounting.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use super::*;
@@ -38,7 +38,7 @@ fn events_after_a_power_failure_are_ignored() {
     let start = Instant::now();
     let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let refreshed = at(start, 7, "a", true);
-    holders.inner.book().events.extend([at(start, 0, "a", true), refreshed, at(start, 9, "b", true)]);
+    holders.inner.lock().events.extend([at(start, 0, "a", true), refreshed, at(start, 9, "b", true)]);
     holders.forget("a", start + Duration::from_millis(5));
     assert_eq!(holders.split_brain_time(start, start + Duration::from_secs(9)).unwrap(), Duration::ZERO);
     assert_eq!(holders.now().unwrap(), ["b"]);
@@ -49,7 +49,7 @@ fn a_renewal_is_no_change() {
     let start = Instant::now();
     let holders = AddressMonitor::new(Ipv4Addr::LOCALHOST).unwrap();
     let events = [(0, "a", true), (5, "a", true), (6, "b", false), (7, "a", false), (8, "b", true), (9, "b", true)];
-    holders.inner.book().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
+    holders.inner.lock().events.extend(events.map(|(millis, machine, present)| at(start, millis, machine, present)));
     assert_eq!(holders.changes(start).unwrap(), [("a".to_owned(), false), ("b".to_owned(), true)]);
     assert_eq!(holders.gained(start, start + Duration::from_secs(1)).unwrap(), 1);
 }

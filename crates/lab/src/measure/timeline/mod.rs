@@ -15,7 +15,9 @@ pub struct RequestResult {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResponseGap {
     pub length: Duration,
+    /// The node that served the last response before the gap, if any.
     pub before: Option<String>,
+    /// The node that ended the gap; `None` if it is still open.
     pub after: Option<String>,
 }
 

@@ -220,12 +220,14 @@ impl SerialRelay {
             self.state.taken.fetch_add(count as u64, Ordering::SeqCst);
             return;
         }
-        for byte in bytes.iter_mut().filter(|_| noise > 0) {
-            self.dice ^= self.dice << 13;
-            self.dice ^= self.dice >> 17;
-            self.dice ^= self.dice << 5;
-            if self.dice.is_multiple_of(noise) {
-                *byte ^= 1 << (self.dice >> 29);
+        if noise > 0 {
+            for byte in bytes.iter_mut() {
+                self.dice ^= self.dice << 13;
+                self.dice ^= self.dice >> 17;
+                self.dice ^= self.dice << 5;
+                if self.dice.is_multiple_of(noise) {
+                    *byte ^= 1 << (self.dice >> 29);
+                }
             }
         }
         let passed = self.pass_on(way, bytes);

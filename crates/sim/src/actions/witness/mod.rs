@@ -142,7 +142,9 @@ impl SimWorld {
             }
             _ => return,
         };
-        causes.into_iter().for_each(|causes| count_cause(causes, on));
+        if let Some(causes) = causes {
+            count_cause(causes, on);
+        }
         self.witness.troubled_at = Some(self.now);
     }
 
@@ -151,10 +153,12 @@ impl SimWorld {
         let witness = &mut self.witness;
         witness.lives += 1;
         // Every other time its disk is lost too.
-        let book =
-            witness.machine.take().and_then(|machine| machine.grants).filter(|_| witness.lives.is_multiple_of(2));
+        let stored = witness.machine.take().and_then(|machine| machine.grants);
+        let grants = if witness.lives.is_multiple_of(2) { stored } else { None };
         witness.machine = machine(&self.plan, witness.lives, self.now - witness.skipped);
-        witness.machine.iter_mut().for_each(|machine| machine.grants.clone_from(&book));
+        if let Some(machine) = &mut witness.machine {
+            machine.grants = grants;
+        }
         witness.folder = SimStore::marked(witness.lives as u32);
         witness.troubled_at = Some(self.now);
     }

@@ -103,7 +103,9 @@ impl SimWorld {
 
     /// Swaps the store with the second node's cached view. A second call swaps them back.
     fn swap_cache(&mut self, node: usize) {
-        if let Some(cache) = self.witness.cache.as_mut().filter(|_| node == 1) {
+        if node == 1
+            && let Some(cache) = self.witness.cache.as_mut()
+        {
             std::mem::swap(cache, &mut self.witness.folder);
         }
     }
@@ -159,7 +161,7 @@ impl SimWorld {
             return Err(SimStoreError::Full);
         }
         if witness.faults.shared > 0 {
-            folder.newest.number = folder.newest.number + 1;
+            folder.newest.number += 1;
             folder.maker = None;
             witness.misled = true;
         }

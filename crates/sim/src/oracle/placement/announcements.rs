@@ -38,7 +38,9 @@ impl SimWorld {
             && !self.nodes[other].legacy
         {
             let life = watch.named.get(&other).map(|(life, _)| *life);
-            life.map(|life| watch.sleepers.insert(group, SilentHolder { node: other, life, taken_own, awake: None }));
+            if let Some(life) = life {
+                watch.sleepers.insert(group, SilentHolder { node: other, life, taken_own, awake: None });
+            }
         }
     }
 

@@ -96,7 +96,7 @@ impl InvariantOracle {
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns / 2 => Invariant::S4,
             (Some(state), Some(silent)) if state.is_held() && silent < dead_ns => Invariant::S5,
             (_, Some(silent)) if silent < dead_ns && !explained => Invariant::S7,
-            // `judge_vote` checks whether the node had quorum to act on the silence.
+            // `check_vote` checks whether the node had quorum to act on the silence.
             _ if explained => return,
             _ => Invariant::S1,
         };

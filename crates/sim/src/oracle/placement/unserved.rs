@@ -13,7 +13,8 @@ use systole_types::{Beat, ClaimState, Generation, GroupId, NodeName, Sequence};
 
 /// The longest retry delay after a failure.
 const PAUSE_NS: u64 = 10 * SECOND;
-/// A node that reaches nobody after a replug waits for a minute of its clock.
+/// After its cable is reconnected, a node that reaches no neighbour assumes for this long that its switch port is
+/// blocked.
 const PORT_BLOCKED_NS: u64 = 61 * SECOND;
 
 /// The groups that a peer has failed to stop, according to any of its heartbeats, including replays.
@@ -31,7 +32,7 @@ pub(crate) struct ObservedFailedStops {
 }
 
 impl ObservedFailedStops {
-    /// Restores the record from disk. `said` is this node's own newest number.
+    /// Restores the record from disk, given this node's own newest message number.
     pub(crate) fn remembered(groups: BTreeSet<GroupId>, said: (Generation, Sequence)) -> ObservedFailedStops {
         ObservedFailedStops { groups, above: said, ..ObservedFailedStops::default() }
     }

@@ -50,9 +50,9 @@ fn lose_node_if_fine(world: &mut SimWorld) -> Result<(), InvariantViolation> {
                 break;
             }
             next_round = world.now + nanos(ROUND);
-            rounds = rounds + 1;
+            rounds += 1;
         }
-        // The evidence for services lives longer, and is waited for only where it matters.
+        // Service probes need several rounds to report a failure. Wait for them only if a service fault is active.
         if world.now >= end && (rounds >= MISSES || !has_service_fault(world)) {
             demand_service(world)?;
             return lose_node(world, lifetime)

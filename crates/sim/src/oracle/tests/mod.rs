@@ -28,7 +28,7 @@ fn quiet(nodes: usize) -> SimWorld {
     world
 }
 
-/// Shows the oracle an event about the first group, without any sentence.
+/// Shows the oracle an event about the first group. Its message is empty, so only the typed cause counts.
 fn report(world: &mut SimWorld, node: usize, change: GroupChange, cause: Option<GroupCause>) {
     let group = world.nodes[node].settings.groups[0].id;
     world.check_event(node, &Event::Group { group, key: String::new(), change, why: String::new(), cause });

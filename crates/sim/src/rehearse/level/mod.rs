@@ -1,5 +1,5 @@
 //! Derives the protection level from the simulated single faults, and finds a change that raises it. `check` and
-//! `status` use the rule in systole-core instead.
+//! `status` use the rule in `systole_types::level` instead.
 
 use super::catalogue::{IncidentKind, RehearsedIncident};
 use super::describe::span;

@@ -14,18 +14,18 @@ use systole_types::{ClusterSettings, Input, Moment, Output};
 #[derive(Debug, Clone)]
 pub struct NodeRecorder {
     node: usize,
-    lives: Vec<Vec<RecordingEntry>>,
+    recordings: Vec<Vec<RecordingEntry>>,
 }
 
 impl NodeRecorder {
     /// Creates an empty recorder for the node with this index.
     pub fn new(node: usize) -> NodeRecorder {
-        NodeRecorder { node, lives: Vec::new() }
+        NodeRecorder { node, recordings: Vec::new() }
     }
 
     /// Returns one recording for each incarnation.
-    pub fn lives(self) -> Vec<Vec<RecordingEntry>> {
-        self.lives
+    pub fn recordings(self) -> Vec<Vec<RecordingEntry>> {
+        self.recordings
     }
 
     pub(crate) fn record_boot(&mut self, node: usize, settings: &ClusterSettings, identity: &NodeIdentity, at: Moment) {
@@ -33,7 +33,7 @@ impl NodeRecorder {
             let origin =
                 RecordingOrigin::Start { settings: Box::new(settings.clone()), identity: identity.clone(), at };
             let program = env!("CARGO_PKG_VERSION").to_owned();
-            self.lives.push(vec![RecordingEntry::Head(Box::new(RecordingHeader {
+            self.recordings.push(vec![RecordingEntry::Head(Box::new(RecordingHeader {
                 format: FORMAT,
                 program,
                 at_ms: 0,
@@ -43,7 +43,7 @@ impl NodeRecorder {
     }
 
     pub(crate) fn record_input(&mut self, node: usize, at: Moment, input: &Input) {
-        if let (true, Some(life)) = (node == self.node, self.lives.last_mut()) {
+        if let (true, Some(life)) = (node == self.node, self.recordings.last_mut()) {
             life.push(RecordingEntry::Turn(RecordedTurn { at, input: input.clone(), outputs: Vec::new() }));
         }
     }
@@ -52,7 +52,7 @@ impl NodeRecorder {
         if node != self.node {
             return;
         }
-        if let Some(RecordingEntry::Turn(turn)) = self.lives.last_mut().and_then(|life| life.last_mut()) {
+        if let Some(RecordingEntry::Turn(turn)) = self.recordings.last_mut().and_then(|life| life.last_mut()) {
             turn.outputs.push(output.clone());
             if matches!(output, Output::Exit | Output::Restart { .. }) {
                 // The world does not poll a core after it has exited, but a replay does.
@@ -68,10 +68,10 @@ pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
         eprintln!("systole-sim: record needs a seed, a node index (counted from 0) and a directory");
         return ExitCode::from(2);
     };
-    let (report, lives) = play_recorded(&generate_script(seed), node);
+    let (report, recordings) = play_recorded(&generate_script(seed), node);
     let save = || -> std::io::Result<()> {
         std::fs::create_dir(dir)?;
-        for (number, life) in (1..).zip(&lives) {
+        for (number, life) in (1..).zip(&recordings) {
             let file = std::fs::File::create_new(dir.join(format!("{number:08}.jsonl")))?;
             systole_recording::write(life, std::io::BufWriter::new(file))?;
         }
@@ -83,7 +83,7 @@ pub fn main(seed: &str, node: &str, dir: &Path) -> ExitCode {
     }
     println!(
         "seed {seed}: {} recordings of node {node} in {}; faults: {}",
-        lives.len(),
+        recordings.len(),
         dir.display(),
         report.injected
     );
