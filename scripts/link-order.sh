@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the functions that a pair with Apache runs after reading its configuration. crates/systoled/build.rs explains why.
+# Prints the functions that a pair with Apache runs after its start-up. crates/systoled/build.rs explains why.
 # Needs root, valgrind 3.22 or newer, and a release build with symbols:
 #   CARGO_PROFILE_RELEASE_STRIP=none cargo build --release --package systoled --package systole
 #   scripts/link-order.sh target/release >crates/systoled/link-order.txt

@@ -74,6 +74,8 @@ use tokio::sync::{mpsc, watch};
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 /// How long an idle blocking thread lives. The check of the state directory uses it more often than that.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_secs(120);
+/// The time after which the first inspections and checks have usually finished.
+const STARTUP_PERIOD: Duration = Duration::from_secs(5);
 /// The queue length for control requests.
 const REQUESTS: usize = 64;
 /// The size limit of the start-up message. The configuration of a thousand groups exceeds 1 MiB.
@@ -208,6 +210,10 @@ fn start_background_tasks(begin: &Arc<StartupMessage>, inbox: &Inbox, reporter: 
     tokio::spawn(clocks::watch(Arc::clone(&inbox.comparing), reporter.clone()));
     config_changes::begin(begin, reporter);
     host_names::start(begin);
+    tokio::spawn(async {
+        tokio::time::sleep(STARTUP_PERIOD).await;
+        systole_sys::realtime::release_startup_code();
+    });
 }
 
 /// Inspects every group, sends `Ready`, then executes requests until the heart process exits.

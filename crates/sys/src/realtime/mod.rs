@@ -61,7 +61,9 @@ pub fn lock_memory() -> Result<(), RealtimeError> {
         .map_err(|e| RealtimeError::Memory(e.into()))
 }
 
-/// Unmaps the pages of the executable's code, so that [`lock_memory`] does not pin the code that only ran at start-up.
+/// Unmaps the pages of the executable's code, so that code which only ran at start-up does not stay resident. Call it
+/// before [`lock_memory`].
+///
 /// The kernel maps a page again when it is next used. A failure only costs memory, and is ignored.
 // scripts/link-order.sh finds this function by its name.
 #[inline(never)]
